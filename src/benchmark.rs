@@ -64,7 +64,7 @@ pub fn run(
     notes: &mut dyn Write,
 ) -> Result<bool, CommandError> {
     let on_disk = settings.workloads.iter().any(|(target, _)| *target == Target::Library);
-    let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
+    let scratch = if on_disk { Some(scratch_directory(&settings.temporary)?) } else { None };
 
     if settings.format == Format::Text {
         print(results, &report::opening(settings, style))?;

@@ -110,15 +110,19 @@ impl Repl {
             if self.console.interrupt.is_set() {
                 return Ok(self.console.stop_at(driver.line()));
             }
-            let flow = self
-                .route(input, driver)
-                .or_else(|error| self.console.fail(Some("lesson"), error, driver))?;
+
+            let flow = match self.route(input, driver) {
+                Ok(flow) => flow,
+                Err(error) => self.console.fail(Some("lesson"), error, driver)?,
+            };
+
             self.record_solved_lesson();
             self.lesson.take_if(|lesson| lesson.is_over);
             if flow != Flow::Continue {
                 return Ok(flow);
             }
         }
+
         if let Some(lesson) = &mut self.lesson {
             lesson.show_changed_goals(&mut self.console)?;
         }
@@ -136,6 +140,7 @@ impl Repl {
         if let Some(flow) = self.run_nested(&mut input, driver) {
             return Ok(flow);
         }
+
         let ran = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut self.session, input, driver)?,
@@ -154,57 +159,69 @@ impl Repl {
             let Command::Session(command) = &parsed.command else { return Ok(()) };
             driver.allow(parsed)?;
             self.console.output.flush()?;
-            flow = match (
-                command,
-                self.current().simulation().map(|simulation| simulation.cluster().config().seed),
-            ) {
-                (SessionCommand::Source { path }, _) => Some(script::source(self, path, driver)?),
-                (SessionCommand::Lesson { name: Some(name) }, Some(_)) => {
+
+            if let SessionCommand::Source { path } = command {
+                flow = Some(script::source(self, path, driver)?);
+                return Ok(());
+            }
+
+            // Lessons and the demo need the simulator, so a real cluster is left to refuse them.
+            let Some(simulation) = self.current().simulation() else { return Ok(()) };
+            let seed = simulation.cluster().config().seed;
+            match command {
+                SessionCommand::Lesson { name: Some(name) } => {
                     let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
                     self.open_lesson(chapters, first.unwrap_or(0))?;
-                    Some(Flow::Continue)
                 }
-                (SessionCommand::Lesson { name: None }, Some(_)) => {
+                SessionCommand::Lesson { name: None } => {
                     let list = lessons::list_lessons(&self.solved_lessons);
                     let list = self.current().answer(text.to_owned().into(), None, Ok(list));
                     driver.show(&mut self.console.output, Some("lesson"), &list)?;
-                    Some(Flow::Continue)
                 }
-                (SessionCommand::Demo { chapter }, Some(seed)) => {
+                SessionCommand::Demo { chapter } => {
                     let only =
                         chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-                    let last_key = self.console.last_key.take();
-                    let played = lessons::play_demo(
-                        lessons::tour(),
-                        only,
-                        seed,
-                        driver.editor(),
-                        &mut self.console,
-                    );
-                    self.console.last_key = last_key;
-                    played?;
-                    let end =
-                        Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
-                    driver.show(&mut self.console.output, Some("demo"), &Ok(end))?;
-                    Some(Flow::Continue)
+                    self.play_demo(only, seed, driver)?;
                 }
-                _ => None,
-            };
+                _ => return Ok(()),
+            }
+            flow = Some(Flow::Continue);
             Ok(())
         });
         flow
+    }
+
+    /// Plays the tour, or `only` one of its chapters, on a separate cluster.
+    fn play_demo(
+        &mut self,
+        only: Option<usize>,
+        seed: u64,
+        driver: &mut dyn Driver,
+    ) -> Result<(), CommandError> {
+        // The demo shares the console, but `ring` must not draw one cluster's key on the other.
+        let last_key = self.console.last_key.take();
+        let played =
+            lessons::play_demo(lessons::tour(), only, seed, driver.editor(), &mut self.console);
+        self.console.last_key = last_key;
+        played?;
+
+        let end = Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
+        driver.show(&mut self.console.output, Some("demo"), &Ok(end))?;
+        Ok(())
     }
 
     /// Runs a line that a person has typed, then syncs the data directory.
     fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         self.console.interrupt.set(false);
         let flow = self.run_line(line, driver)?;
+
         // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction.
         let is_intact =
             self.current().transactions().is_some_and(|open| open.failed_step().is_none());
         if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
             self.lose_input(LostStep::from_line(&String::from_utf8_lossy(line), None));
         }
+
         self.sync_with(Simulation::sync, driver)?;
         Ok(flow)
     }
@@ -255,13 +272,16 @@ impl Repl {
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         if let Session::Real { cluster, .. } = &mut self.session {
-            let _ = self
-                .console
-                .report(cluster.stop_clients().map(engine::clients_ended), &mut Batch::default());
+            let report = cluster.stop_clients().map(engine::clients_ended);
+            // The reader may be gone.
+            let _ = self.console.report(report, &mut Batch::default());
         }
+
         // Defer errors, so that an early return cannot skip closing the cluster.
-        let saved =
-            if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
+        let saved = match status {
+            Ok(_) | Err(ReplError::Output(_)) => self.save(),
+            Err(_) => Ok(()),
+        };
         let shut_down = self.shut_down();
         for note in self.session.unfinished_transactions() {
             self.console.output.note(&note);
@@ -294,17 +314,18 @@ impl Repl {
     }
 
     fn save(&mut self) -> Result<(), CommandError> {
-        let Some(target) = self.save_at_end.take().filter(|_| self.session.can_save()) else {
+        let Some(target) = self.save_at_end.take() else { return Ok(()) };
+        if !self.session.can_save() {
             return Ok(());
-        };
+        }
+
         // An open lesson is saved only if the user's own cluster is unused.
-        if self
-            .session
-            .simulation()
-            .is_some_and(|simulation| simulation.commands().next().is_some())
+        if let Some(simulation) = self.session.simulation()
+            && simulation.commands().next().is_some()
         {
             self.lesson = None;
         }
+
         let saved = self.current().save(&target, &mut NoProgress)?;
         self.console.output.answer_as_note(&saved);
         Ok(())
@@ -312,7 +333,10 @@ impl Repl {
 
     /// Returns the session that takes the next command.
     fn current(&mut self) -> &mut Session {
-        self.lesson.as_mut().map_or(&mut self.session, |lesson| &mut lesson.session)
+        match &mut self.lesson {
+            Some(lesson) => &mut lesson.session,
+            None => &mut self.session,
+        }
     }
 
     /// Returns the names that TAB can complete.
@@ -338,7 +362,11 @@ impl Repl {
 
     /// Adds the open lesson to the solved ones, if all its exercises are solved.
     fn record_solved_lesson(&mut self) {
-        self.solved_lessons.extend(self.lesson.as_ref().and_then(Lesson::solved_number));
+        if let Some(lesson) = &self.lesson
+            && let Some(number) = lesson.solved_number()
+        {
+            self.solved_lessons.insert(number);
+        }
     }
 
     /// Reports lost input to the session, spoiling any affected transaction.
@@ -349,6 +377,12 @@ impl Repl {
 
     /// Warns if the current transaction is spoiled, which the step's own error does not mention.
     fn note_if_spoiled(&mut self) {
+        let Some(open) = self.current().transactions() else { return };
+        if open.failed_step().is_none() {
+            return;
+        }
+        let Some(name) = open.current().map(str::to_owned) else { return };
+
         let may_undo =
             matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
@@ -358,29 +392,25 @@ impl Repl {
             (false, true) => "undo that step with `back`",
             (false, false) => "type `again` to start over",
         };
-        let spoiled = self.current().transactions().filter(|open| open.failed_step().is_some());
-        if let Some(name) = spoiled.and_then(|open| open.current()).map(str::to_owned) {
-            self.console
-                .output
-                .note(&format!("a step has failed, so {name} cannot commit; {remedy}"));
-        }
+        self.console.output.note(&format!("a step has failed, so {name} cannot commit; {remedy}"));
     }
 
     fn poll_sync_timer(&mut self, driver: &mut dyn Driver) -> io::Result<()> {
         self.sync_with(Simulation::poll_sync_timer, driver)
     }
 
+    /// Calls `sync` on a simulated cluster, and prints its error, which belongs to no command.
     fn sync_with(
         &mut self,
         sync: fn(&mut Simulation) -> Result<(), Error>,
         driver: &mut dyn Driver,
     ) -> io::Result<()> {
-        match self.session.simulation().map(sync) {
-            Some(Err(error)) => {
-                driver.show_unrelated(&mut self.console.output, None, &Err(error.into()))
-            }
-            _ => Ok(()),
+        if let Some(simulation) = self.session.simulation()
+            && let Err(error) = sync(simulation)
+        {
+            driver.show_unrelated(&mut self.console.output, None, &Err(error.into()))?;
         }
+        Ok(())
     }
 }
 

@@ -245,7 +245,7 @@ fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Op
         "Where no node is nearly 100% busy, requests were dropped or the clients reached their \
          limit of {rate} per second."
     );
-    runs.any(|run| utilisation(run) < BUSY).then_some(remark)
+    if runs.any(|run| utilisation(run) < BUSY) { Some(remark) } else { None }
 }
 
 /// `labels` are those of the vertical and the horizontal axis.

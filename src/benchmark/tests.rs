@@ -60,7 +60,8 @@ fn timed_workloads_load_all_keys() {
     let (ok, object, notes) = run_quietly(&settings, &Arc::default());
     assert!(ok, "{notes}");
     for row in object["results"].as_array().unwrap() {
-        assert!(row["ops"].as_u64() > Some(0) && row["keys"] == 600, "{row}");
+        assert!(row["ops"].as_u64() > Some(0), "{row}");
+        assert_eq!(row["keys"], 600, "{row}");
     }
 }
 

@@ -48,8 +48,9 @@ impl RunLength {
     /// end.
     pub fn next_batch(self, batch: u64, done: u64, elapsed: Duration) -> Option<u64> {
         match self {
-            RunLength::Ops(ops) => (done < ops).then(|| batch.min(ops - done)),
-            RunLength::Time(time) => (elapsed < time).then_some(batch),
+            RunLength::Ops(ops) if done < ops => Some(batch.min(ops - done)),
+            RunLength::Time(time) if elapsed < time => Some(batch),
+            _ => None,
         }
     }
 
@@ -89,7 +90,8 @@ impl CacheCounts {
     /// Returns the hit rate of the reads after `earlier`, if there were any.
     pub fn hit_rate_since(self, earlier: CacheCounts) -> Option<f64> {
         let (hits, misses) = (self.hits - earlier.hits, self.misses - earlier.misses);
-        (hits + misses > 0).then(|| hits as f64 / (hits + misses) as f64)
+        let reads = hits + misses;
+        if reads == 0 { None } else { Some(hits as f64 / reads as f64) }
     }
 }
 
@@ -183,7 +185,10 @@ fn run_threads<W: Worker>(
     // The threads ran side by side, so their times must not be added up.
     let first_begin = parts.iter().map(|(begin, ..)| *begin).min();
     let last_end = parts.iter().map(|(_, end, _)| *end).max();
-    let elapsed = first_begin.zip(last_end).map_or(Duration::ZERO, |(begin, end)| end - begin);
+    let elapsed = match (first_begin, last_end) {
+        (Some(begin), Some(end)) => end - begin,
+        _ => Duration::ZERO,
+    };
     let mut sum = Measurement { elapsed, ..Default::default() };
     for (.., part) in parts {
         sum.ops += part.ops;

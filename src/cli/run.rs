@@ -57,7 +57,10 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             repl::lesson(name.as_deref(), answer.as_deref(), &typed(None))?
         }
         CliCommand::Ui { script, port, no_open, .. } => {
-            let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
+            let input = match script {
+                Some(path) => LineSource::File(path),
+                None => LineSource::Text(String::new()),
+            };
             repl::run_ui(&session(input), port.unwrap_or(0), !no_open)?
         }
         CliCommand::Benchmark { flags, .. } if shared.is_real() => {
@@ -169,8 +172,10 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
 
     // clap's text is reworded to look like every other error: a code, the problem, and a hint.
     let text = without_passwords(&error.render().to_string());
-    let text =
-        text.strip_prefix("error: ").map_or(text.clone(), |text| format!("error[KV-E401]: {text}"));
+    let text = match text.strip_prefix("error: ") {
+        Some(rest) => format!("error[KV-E401]: {rest}"),
+        None => text,
+    };
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
         if !line.starts_with("For more information, ") {
             eprint_line(&line.replacen("  tip: ", "hint: ", 1));

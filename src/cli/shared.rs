@@ -258,7 +258,8 @@ impl SharedFlags {
         let ignores_environment = !is_prompt
             && from_environment.is_some()
             && self.directory(None) != self.directory(from_environment.clone());
-        let default = is_prompt.then(|| from_environment.unwrap_or("./kvsim-data".into()));
+        let default =
+            if is_prompt { Some(from_environment.unwrap_or("./kvsim-data".into())) } else { None };
 
         let sync = self.storage.sync.value.map(|_| SettingName::Sync);
         let cache_entries = self.storage.cache_entries.value.map(|_| SettingName::CacheEntries);
@@ -340,7 +341,10 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
 }
 
 fn expanded(path: PathBuf) -> PathBuf {
-    path.to_str().map(paths::expand_home).map_or(path, PathBuf::from)
+    match path.to_str() {
+        Some(text) => PathBuf::from(paths::expand_home(text)),
+        None => path,
+    }
 }
 
 /// Returns a parser of a consistency level, by any of its names.

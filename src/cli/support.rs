@@ -29,20 +29,22 @@ pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -
             typed[1..=at].rotate_right(1);
             return Some(subcommand.get_name().to_owned());
         }
-        let (name, is_joined) =
-            word.split_once('=').map_or((&*word, false), |(name, _)| (name, true));
+        let (name, is_joined) = match word.split_once('=') {
+            Some((name, _)) => (name, true),
+            None => (&*word, false),
+        };
         let takes_next_word = find(&shared, name)?.get_action().takes_values() && !is_joined;
-        at += 1 + usize::from(takes_next_word);
+        at += if takes_next_word { 2 } else { 1 };
     }
 }
 
 /// Returns a clearer message than clap's if `error` concerns a shared flag that `subcommand` does
 /// not declare.
 pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<String> {
-    let flag = error
-        .get(ContextKind::InvalidArg)
-        .filter(|_| error.kind() == ErrorKind::UnknownArgument)?
-        .to_string();
+    if error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
     find(&flags_of(&[SharedFlags::augment_args]), &flag)?;
     Some(format!("`{subcommand}` does not take `{flag}`"))
 }
@@ -76,7 +78,10 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Opti
     let all = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
     let ignored =
         all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
-    let name = ignored.get_long().map_or("a WORKLOAD".to_owned(), |name| format!("`--{name}`"));
+    let name = match ignored.get_long() {
+        Some(name) => format!("`--{name}`"),
+        None => "a WORKLOAD".to_owned(),
+    };
     Some(format!("`{mode}` does not take {name}"))
 }
 

@@ -59,7 +59,8 @@ pub(super) fn fill(
         if backend.must_stop() {
             break;
         }
-        let [key, value] = [format!("key{number}"), format!("value{number}")];
+        let key = format!("key{number}");
+        let value = format!("value{number}");
         puts.put(backend, number, key.as_bytes(), value.as_bytes(), options).map_err(refused)?;
         if number.is_multiple_of(KEYS_PER_REPORT) {
             progress(Milestone::Filled(number, keys));
@@ -104,25 +105,21 @@ pub(super) fn load(
     let mut puts = PutWindow::new();
     let mut lines = 0;
     let mut next_report = LINES_PER_REPORT;
-    let is_done = loop {
+    let end = loop {
         if backend.must_stop() {
-            break Ok(false);
+            break LoadEnd::Stopped;
         }
-        match file.next() {
-            Ok(Some((line, Pair { key, value, ttl }))) => {
-                puts.put(
-                    backend,
-                    line,
-                    &key,
-                    &value,
-                    &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() },
-                )
-                .map_err(|failed| refused(failed, puts.written_keys()))?;
-                lines = file.input().number;
-            }
-            Ok(None) => break Ok(true),
-            Err(problem) => break Err(problem),
-        }
+        let (line, Pair { key, value, ttl }) = match file.next() {
+            Ok(Some(record)) => record,
+            Ok(None) => break LoadEnd::Complete,
+            Err(problem) => break LoadEnd::Failed(problem),
+        };
+
+        let options = RequestOptions { ttl: ttl.map(Into::into), ..options.clone() };
+        puts.put(backend, line, &key, &value, &options)
+            .map_err(|failed| refused(failed, puts.written_keys()))?;
+        lines = file.input().number;
+
         if puts.count >= next_report {
             next_report += LINES_PER_REPORT;
             progress(Milestone::Loaded {
@@ -133,15 +130,21 @@ pub(super) fn load(
         }
     };
 
+    // Wait for the puts in flight even after a problem, so that the count of keys is exact.
     puts.finish(backend).map_err(|failed| refused(failed, puts.written_keys()))?;
     let keys = puts.written_keys();
-    if !is_done.map_err(|problem| failure(problem, keys))? {
-        let holds = match keys {
-            0 => " before it loaded a key".to_owned(),
-            _ => format!(" after line {lines} ({})", keys_loaded(keys)),
-        };
-        return Err(CommandError::Stopped { command: "load", holds });
+    match end {
+        LoadEnd::Complete => {}
+        LoadEnd::Failed(problem) => return Err(failure(problem, keys)),
+        LoadEnd::Stopped => {
+            let holds = match keys {
+                0 => " before it loaded a key".to_owned(),
+                _ => format!(" after line {lines} ({})", keys_loaded(keys)),
+            };
+            return Err(CommandError::Stopped { command: "load", holds });
+        }
     }
+
     let mut report = LoadReport {
         keys,
         lines: puts.count,
@@ -151,6 +154,8 @@ pub(super) fn load(
         ..LoadReport::default()
     };
     file.describe(&mut report);
+
+    // Rows with the same key have overwritten each other.
     if report.lines > report.keys {
         let choice = match layout.format.or(FileFormat::from_path(path)) {
             None => "column with `--as tsv --key COLUMN`",
@@ -160,6 +165,13 @@ pub(super) fn load(
         report.notes.push(format!("to keep every row, choose a unique {choice}"));
     }
     Ok(report)
+}
+
+/// The reason why `load` reads no more records.
+enum LoadEnd {
+    Complete,
+    Stopped,
+    Failed(FileProblem),
 }
 
 fn open(
@@ -317,7 +329,9 @@ fn write_lines(
         })?;
         write(&line)?;
         size.keys += 1;
-        size.ttls += u64::from(ttl.is_some());
+        if ttl.is_some() {
+            size.ttls += 1;
+        }
         size.bytes += line.len() as u64;
         Ok(())
     })?;
@@ -380,10 +394,10 @@ fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &Reque
     if skipped.is_empty() {
         return false;
     }
-    let Ok(usual) = backend.administration().map(|administration| administration.default_levels())
-    else {
-        return true;
-    };
+
+    // Without the levels or the ring, assume the worst.
+    let Ok(administration) = backend.administration() else { return true };
+    let usual = administration.default_levels();
     let level = options.level.unwrap_or(usual.read);
     let Ok(inspection) = backend.inspection() else { return true };
     inspection.ring_report().tokens.iter().any(|token| {

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use kvsim_core::ring::unclamped_vnodes;
 use kvsim_core::types::prose::{first_names, is_or_are};
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
@@ -85,7 +86,7 @@ error_with_diagnostic!(UsageError);
 impl UsageError {
     /// Returns E401 unless `weight` times `vnodes` rounds to a valid number of virtual nodes.
     pub(crate) fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
-        let tokens = (weight * f64::from(vnodes)).round();
+        let tokens = unclamped_vnodes(vnodes, weight);
         let is_valid = (1.0..=f64::from(kvsim_core::types::MAX_VNODES)).contains(&tokens);
         if is_valid { Ok(()) } else { Err(UsageError::BadWeight { weight, tokens, vnodes }) }
     }

@@ -56,6 +56,7 @@ pub(crate) fn execute_with(
         | Command::Bulk(_) => Some(RequestSender::ManyKeys),
         _ => None,
     };
+
     let current = transaction::current(backend);
     // In a transaction, a conditional write or an increment only reads.
     let change = match (&command, &current) {
@@ -63,7 +64,8 @@ pub(crate) fn execute_with(
         (Command::Time(TimeCommand::Explain { action, .. }), None) => action.change().cloned(),
         _ => None,
     };
-    let refused_step = transaction::refused_name(&command).filter(|_| current.is_some());
+    let refused_step = if current.is_some() { transaction::refused_name(&command) } else { None };
+
     let result = match command {
         _ if let Some(name) = refused_step => transaction::refuse_step(backend, name),
         Command::Data(command) => match current {
@@ -86,6 +88,8 @@ pub(crate) fn execute_with(
         Command::Session(_) => Err(unsupported("a command of the session").into()),
     };
     name_sender(backend, sender);
+
+    // Hints depend on the state of the cluster, so they are added right after the failure.
     result.map_err(|error| match error {
         CommandError::Cluster { error, .. } if error.is_interrupt() => {
             CommandError::stopped_unchanged("the command")
@@ -106,7 +110,9 @@ pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies
 /// render correctly.
 fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
-    if let (Some(sender), Some(cluster)) = (sender, Cluster::downcast(backend)) {
+    if let Some(sender) = sender
+        && let Some(cluster) = Cluster::downcast(backend)
+    {
         cluster.session().set_sender_of_left_requests(&sender);
     }
 }
@@ -118,38 +124,41 @@ pub(crate) fn take_ended(
 ) -> Option<(&'static str, Result<Response, CommandError>)> {
     let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
         cluster.session().take_ended_request()?;
-    if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
+    if let KeyAction::Transaction(sent) = &action
+        && let Some(RequestSender::Commit(name)) = &sender
+    {
         let concluded =
             transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
         return Some((operation.name(), concluded));
     }
 
     let is_exists = matches!(sender, Some(RequestSender::Exists));
-    let reply = reply.map_err(|error| {
-        CommandError::with_hints(error, &Hints::new(cluster).for_change(action.change()))
-    });
-    let response = reply.map(|report| {
-        let response = match report {
-            OpReport::Read(read) if is_exists => Response::Exists(read),
-            OpReport::Read(read) => {
-                Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) }
-            }
-            written => {
-                let report = written.into_written();
-                match report.value.as_ref().or(action.value()).cloned() {
-                    Some(value) => Response::Put(PutResponse { value, report, ttl }),
-                    None => Response::Deleted(report),
-                }
-            }
-        };
-        match sender {
-            Some(RequestSender::ManyKeys) => {
-                Response::Part { operation, key, response: Box::new(response) }
-            }
-            _ => response,
+    let name = if is_exists { "exists" } else { operation.name() };
+    let report = match reply {
+        Ok(report) => report,
+        Err(error) => {
+            let hints = Hints::new(cluster).for_change(action.change());
+            return Some((name, Err(CommandError::with_hints(error, &hints))));
         }
-    });
-    Some((if is_exists { "exists" } else { operation.name() }, response))
+    };
+
+    let mut response = match report {
+        OpReport::Read(read) if is_exists => Response::Exists(read),
+        OpReport::Read(read) => {
+            Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) }
+        }
+        written => {
+            let report = written.into_written();
+            match report.value.as_ref().or(action.value()).cloned() {
+                Some(value) => Response::Put(PutResponse { value, report, ttl }),
+                None => Response::Deleted(report),
+            }
+        }
+    };
+    if matches!(sender, Some(RequestSender::ManyKeys)) {
+        response = Response::Part { operation, key, response: Box::new(response) };
+    }
+    Some((name, Ok(response)))
 }
 
 fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {
@@ -161,9 +170,10 @@ fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Respo
         DataCommand::Put { key, value, options } => {
             Response::Put(put_one(backend, &key, value, &options)?)
         }
-        DataCommand::Delete { key, options } => Response::Deleted(
-            backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written(),
-        ),
+        DataCommand::Delete { key, options } => {
+            let request = KeyRequest::new(&key, KeyAction::Delete, &options)?;
+            Response::Deleted(backend.call(request)?.into_written())
+        }
         DataCommand::Change { key, change, options } => {
             change_key(backend, &key, &change, &options)?
         }
@@ -378,10 +388,12 @@ fn simulate(
         }
         TimeCommand::Clients(options) => start_clients(cluster, options)?,
         TimeCommand::StopClients => stop_clients(cluster)?,
-        TimeCommand::ShowSettings { name } => {
-            let names =
-                SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
-            Response::Settings(names.map(|name| cluster.config().setting(name)).collect())
+        TimeCommand::ShowSettings { name: Some(name) } => {
+            Response::Settings(vec![cluster.config().setting(name)])
+        }
+        TimeCommand::ShowSettings { name: None } => {
+            let settings = SettingName::ALL.into_iter().map(|name| cluster.config().setting(name));
+            Response::Settings(settings.collect())
         }
         TimeCommand::Configure(setting) => configure(cluster, setting)?,
         TimeCommand::Clock => Response::Clock { now, event_hash: cluster.inspect().event_hash() },
@@ -415,7 +427,7 @@ fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Respo
     match cluster.start_clients(options) {
         Ok(keys) => {
             let took = cluster.now().since(before);
-            let preload = (keys > 0).then_some(Preload { keys, took });
+            let preload = if keys > 0 { Some(Preload { keys, took }) } else { None };
             let until = cluster.now() + options.duration;
             Ok(Response::ClientsStarted { options, until, preload })
         }
@@ -431,11 +443,10 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
     if !cluster.stop_clients() {
         return Err(UsageError::NoClients.into());
     }
-    let holds = ", and their last requests will end as time passes".to_owned();
-    let report = cluster
-        .clients()
-        .take_report()
-        .ok_or(CommandError::Stopped { command: "clients", holds })?;
+    let Some(report) = cluster.clients().take_report() else {
+        let holds = ", and their last requests will end as time passes".to_owned();
+        return Err(CommandError::Stopped { command: "clients", holds });
+    };
     Ok(clients_ended(report, &Hints::new(cluster)))
 }
 
@@ -523,11 +534,16 @@ fn kill(
         return Ok(Response::Faulted(backend.faults()?.inject(fault)?));
     }
 
-    let mut orphans = Cluster::downcast(backend)
-        .map(|cluster| cluster.inspect().requests_in_flight())
-        .unwrap_or_default();
+    // The requests that the node coordinates are orphaned. Only the simulator knows them.
+    let mut orphans = match Cluster::downcast(backend) {
+        Some(cluster) => cluster.inspect().requests_in_flight(),
+        None => Vec::new(),
+    };
     orphans.retain(|request| request.coordinator == node && !request.is_orphan);
-    orphans.iter_mut().for_each(|request| request.is_orphan = true);
+    for request in &mut orphans {
+        request.is_orphan = true;
+    }
+
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
         return Ok(Response::PowerLost {
@@ -568,12 +584,16 @@ fn set_consistency(
 
 /// Returns a note if a level needs more replicas than a key has.
 fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels) -> Option<String> {
-    let replicas = backend.inspection().ok()?.ring_report().tokens.first()?.replicas.len();
-    let requests = match [read, write].map(|level| level.need(replicas) > replicas) {
-        [true, true] => "reads and writes",
-        [true, false] => "reads",
-        [false, true] => "writes",
-        [false, false] => return None,
+    let ring = backend.inspection().ok()?.ring_report();
+    let replicas = ring.tokens.first()?.replicas.len();
+
+    let reads_fail = read.need(replicas) > replicas;
+    let writes_fail = write.need(replicas) > replicas;
+    let requests = match (reads_fail, writes_fail) {
+        (true, true) => "reads and writes",
+        (true, false) => "reads",
+        (false, true) => "writes",
+        (false, false) => return None,
     };
     Some(format!(
         "{requests} will fail, because a key has only {}",
@@ -589,13 +609,13 @@ fn show_named(
     verbose: bool,
 ) -> Result<Response, Error> {
     let ring = cluster.ring_report();
-    let Some(node) = ring.owners.iter().find(|owner| !is_key && owner.id.as_bytes() == name) else {
-        return Ok(Response::KeyCopies {
-            copies: cluster.replica_copies(&name)?,
-            key: name,
-            verbose,
-        });
+    let node =
+        if is_key { None } else { ring.owners.iter().find(|owner| owner.id.as_bytes() == name) };
+    let Some(node) = node else {
+        let copies = cluster.replica_copies(&name)?;
+        return Ok(Response::KeyCopies { copies, key: name, verbose });
     };
+
     let is_primary = |key: &Vec<u8>| {
         Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id))
     };
@@ -605,6 +625,11 @@ fn show_named(
 
 fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
     Cluster::downcast(backend).map(|cluster| cluster.now())
+}
+
+/// Returns the TTL to show with a write. Only the simulator reports one.
+fn reported_ttl(backend: &mut impl Backend, options: &RequestOptions) -> Option<Duration> {
+    if Cluster::downcast(backend).is_some() { options.ttl.map(Into::into) } else { None }
 }
 
 /// Executes a conditional write or an increment.
@@ -617,11 +642,9 @@ fn change_key(
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
     let report = backend.call(request)?.into_written();
     Ok(match report.value.clone() {
-        Some(value) => Response::Put(PutResponse {
-            value,
-            report,
-            ttl: virtual_time(backend).and(options.ttl.map(Into::into)),
-        }),
+        Some(value) => {
+            Response::Put(PutResponse { value, report, ttl: reported_ttl(backend, options) })
+        }
         None => Response::Deleted(report),
     })
 }
@@ -718,10 +741,8 @@ fn check_invariants(
     lists: bool,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    match cluster
-        .session()
-        .check_with_progress(&mut |percent| progress(Milestone::Percent(percent)))
-    {
+    let mut on_progress = |percent| progress(Milestone::Percent(percent));
+    match cluster.session().check_with_progress(&mut on_progress) {
         Some(report) => Ok(Response::Checked { report, lists }),
         None => {
             Err(CommandError::Stopped { command: "check", holds: " without a result".to_owned() })
@@ -749,12 +770,14 @@ fn put_one(
     options: &RequestOptions,
 ) -> Result<PutResponse, Error> {
     let report = put(backend, key, Value::clone(&value), options)?;
-    Ok(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl.map(Into::into)) })
+    Ok(PutResponse { value, report, ttl: reported_ttl(backend, options) })
 }
 
 /// Refuses a weight that gives a node no token, or too many.
 fn check_weight(backend: &mut impl Backend, weight: f64) -> Result<(), CommandError> {
-    let vnodes =
-        Cluster::downcast(backend).map_or(DEFAULT_VNODES, |cluster| cluster.config().vnodes);
+    let vnodes = match Cluster::downcast(backend) {
+        Some(cluster) => cluster.config().vnodes,
+        None => DEFAULT_VNODES,
+    };
     Ok(UsageError::check_weight(weight, vnodes)?)
 }

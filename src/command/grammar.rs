@@ -258,7 +258,7 @@ impl ArgKind {
             Self::Path => vec![typed.into()],
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed.into()],
-            Self::Latency => paths::named_by(typed).into_iter().collect::<Vec<_>>(),
+            Self::Latency => paths::named_by(typed).into_iter().collect(),
             Self::Node
             | Self::NewNode
             | Self::Zone
@@ -388,7 +388,10 @@ impl Spec {
 impl Flag {
     /// Returns the flag with the name of its value: `--ttl D`.
     pub(crate) fn usage(&self) -> String {
-        self.value.map_or(self.name.to_owned(), |value| format!("{} {}", self.name, value.name))
+        match self.value {
+            Some(value) => format!("{} {}", self.name, value.name),
+            None => self.name.to_owned(),
+        }
     }
 }
 

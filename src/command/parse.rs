@@ -52,8 +52,10 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
     if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
         return shell_command(typed, arguments);
     }
-    let words = arguments.chunks(1).map(joined).take_while(|word| word.len() <= MAX_REPEATED);
-    if let Some(line) = suggest::from_redis(&typed, &words.into_iter().collect::<Vec<_>>()) {
+
+    let words: Vec<String> =
+        arguments.chunks(1).map(joined).take_while(|word| word.len() <= MAX_REPEATED).collect();
+    if let Some(line) = suggest::from_redis(&typed, &words) {
         return UsageError::UnknownCommand { typed, meant: Some(line) };
     }
     if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
@@ -86,15 +88,19 @@ fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
 /// Returns the error for `ui` or `kvsim ..`, suggesting the equivalent prompt command if there is
 /// one.
 fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
-    let first = (typed != "kvsim").then(|| Word { bytes: typed.clone().into(), quoted: false });
-    let words: Vec<Word> = first.into_iter().chain(arguments.iter().cloned()).collect();
-    if let Some(command) =
-        words.first().map(Word::as_typed).filter(|word| grammar::find(word).is_some())
-    {
-        return UsageError::UnknownCommand {
-            typed,
-            meant: Some(suggestion(&command, words.iter().skip(1).cloned())),
-        };
+    // The words that follow `kvsim` in a shell.
+    let mut words = Vec::new();
+    if typed != "kvsim" {
+        words.push(Word { bytes: typed.clone().into(), quoted: false });
+    }
+    words.extend_from_slice(arguments);
+
+    if let Some((first, rest)) = words.split_first() {
+        let command = first.as_typed();
+        if grammar::find(&command).is_some() {
+            let meant = suggestion(&command, rest.iter().cloned());
+            return UsageError::UnknownCommand { typed, meant: Some(meant) };
+        }
     }
 
     let line = joined(&words);

@@ -25,7 +25,8 @@ pub(crate) fn find(name: &str) -> Option<&'static Topic> {
 /// All topics, in the best order for reading. If a command has the same name as a topic, `help`
 /// shows both.
 pub(crate) static TOPICS: LazyLock<Vec<Topic>> = LazyLock::new(|| {
-    guide::page("glossary").unwrap_or_default().split("\n## ").filter_map(read).collect()
+    let glossary = guide::page("glossary").expect("the glossary is compiled into the guide");
+    glossary.split("\n## ").filter_map(read).collect()
 });
 
 /// Reads a section of the glossary: names, text, example and page, a paragraph each.

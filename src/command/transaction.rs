@@ -55,8 +55,11 @@ pub(super) fn control(
 
     let response = match command {
         TransactionCommand::Begin { name } => {
-            let taken = || UsageError::TransactionExists { name: name.clone().unwrap_or_default() };
-            TransactionResponse::Begun { name: open.begin(name.clone()).ok_or_else(taken)? }
+            let Some(name) = open.begin(name.clone()) else {
+                let name = name.unwrap_or_default();
+                return Err(UsageError::TransactionExists { name }.into());
+            };
+            TransactionResponse::Begun { name }
         }
         TransactionCommand::Switch { name } => {
             if !open.switch(name.as_deref()) {
@@ -67,11 +70,8 @@ pub(super) fn control(
         TransactionCommand::Abort { name } => {
             let OpenTransaction { name, draft, .. } = end(open, name)?;
             let current = open.current().map(str::to_owned);
-            TransactionResponse::Aborted {
-                name,
-                writes: draft.into_transaction().writes.len(),
-                current,
-            }
+            let writes = draft.into_transaction().writes.len();
+            TransactionResponse::Aborted { name, writes, current }
         }
         TransactionCommand::Commit { name, options } => {
             let sent = end_for_commit(backend, name)?;
@@ -129,12 +129,15 @@ fn end_for_commit(
 /// Fails with E141 if the current transaction is spoiled.
 fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), CommandError> {
     let open = backend.open_transactions()?;
-    let Some((name, step)) = open.current().zip(open.failed_step()) else { return Ok(()) };
+    let Some(name) = open.current() else { return Ok(()) };
+    let Some(step) = open.failed_step() else { return Ok(()) };
+
     let refused = Diagnostic::new(
         ErrorCode::StepFailed,
         format!("{name} takes no more steps because {}", failure_of(step)),
     );
-    Err(refused.hint(format!("run `abort`, then {}", advice(backend, "`begin` again"))).into())
+    let hint = format!("run `abort`, then {}", advice(backend, "`begin` again"));
+    Err(refused.hint(hint).into())
 }
 
 /// Returns the `usual` advice to begin again, unless the backend lacks transactions.
@@ -229,6 +232,8 @@ impl Commit {
     /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
     fn on_error(&self, backend: &mut impl Backend, error: &Error) -> CommandError {
         let name = &self.name;
+
+        // An interrupted commit stays in flight, and is reported when it ends.
         if error.is_interrupt()
             && let Some(cluster) = Cluster::downcast(backend)
         {
@@ -266,13 +271,18 @@ impl Commit {
                         other client writes them (see `kvsim guide transactions`)";
             return unknown(message).hint(hint).into();
         } else {
-            let first = cause.hint.map_or(String::new(), |hint| format!("{hint}, then "));
+            let first = match cause.hint {
+                Some(hint) => format!("{hint}, then "),
+                None => String::new(),
+            };
             let message = format!(
                 "{name} may have committed already, and its repeat has failed: {}",
                 cause.message
             );
             unknown(message).hint(format!("{first}{repeat}"))
         };
+
+        // The outcome is still unknown, so keep the transaction for `commit NAME`.
         if let Ok(open) = backend.open_transactions() {
             open.keep_indeterminate(name.clone(), self.transaction.clone());
         }
@@ -323,32 +333,37 @@ pub(crate) fn step_text(command: &Command) -> Option<String> {
 }
 
 fn without_flags(command: &DataCommand) -> String {
-    let typed = |name: &str, words: &mut dyn Iterator<Item = &[u8]>| {
-        let shown: String = words
-            .take(MAX_STEP_WORDS)
-            .map(|word| format!(" {}", escape::abbreviated(word)))
-            .collect();
-        format!("{name}{shown}{}", if words.next().is_some() { " .." } else { "" })
-    };
-    let on_key = |name: &str, key: &[u8], value: Option<&[u8]>| {
-        typed(name, &mut [key].into_iter().chain(value))
-    };
     match command {
-        DataCommand::Get { key, .. } => on_key("get", key, None),
-        DataCommand::Exists { key, .. } => on_key("exists", key, None),
-        DataCommand::Put { key, value, .. } => on_key("put", key, Some(value)),
-        DataCommand::Delete { key, .. } => on_key("del", key, None),
-        DataCommand::Change { key, change: KeyChange::Increment(by), .. } => {
-            on_key("incr", key, Some(by.to_string().as_bytes()))
-        }
-        DataCommand::Change { key, change: KeyChange::Write { value, .. }, .. } => {
-            on_key(if value.is_some() { "put" } else { "del" }, key, value.as_deref())
-        }
-        DataCommand::GetMany { keys, .. } => typed("mget", &mut keys.iter().map(Vec::as_slice)),
+        DataCommand::Get { key, .. } => short_line("get", [&key[..]]),
+        DataCommand::Exists { key, .. } => short_line("exists", [&key[..]]),
+        DataCommand::Put { key, value, .. } => short_line("put", [&key[..], &value[..]]),
+        DataCommand::Delete { key, .. } => short_line("del", [&key[..]]),
+        DataCommand::Change { key, change, .. } => match change {
+            KeyChange::Increment(by) => short_line("incr", [&key[..], by.to_string().as_bytes()]),
+            KeyChange::Write { value: Some(value), .. } => {
+                short_line("put", [&key[..], &value[..]])
+            }
+            KeyChange::Write { value: None, .. } => short_line("del", [&key[..]]),
+        },
+        DataCommand::GetMany { keys, .. } => short_line("mget", keys.iter().map(Vec::as_slice)),
         DataCommand::PutMany { pairs, .. } => {
-            typed("mput", &mut pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]]))
+            short_line("mput", pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]]))
         }
     }
+}
+
+/// Returns a command's name and its first arguments, with `..` in place of the rest.
+fn short_line<'a>(name: &str, arguments: impl IntoIterator<Item = &'a [u8]>) -> String {
+    let mut line = name.to_owned();
+    for (index, argument) in arguments.into_iter().enumerate() {
+        if index == MAX_STEP_WORDS {
+            line.push_str(" ..");
+            break;
+        }
+        line.push(' ');
+        line.push_str(&escape::abbreviated(argument));
+    }
+    line
 }
 
 /// Returns the command's name if it is not allowed in a transaction. A commit can validate single
@@ -444,27 +459,19 @@ impl<B: Backend> InTransaction<'_, B> {
     }
 
     fn draft(&mut self) -> Result<&TransactionDraft, Error> {
-        let Some(draft) = self.backend.open_transactions()?.draft() else {
-            unreachable!("{NO_CURRENT}")
-        };
-        Ok(draft)
+        Ok(self.backend.open_transactions()?.draft().expect(NO_CURRENT))
     }
 
     fn draft_mut(&mut self) -> Result<&mut TransactionDraft, Error> {
-        let Some(draft) = self.backend.open_transactions()?.draft_mut() else {
-            unreachable!("{NO_CURRENT}")
-        };
-        Ok(draft)
+        Ok(self.backend.open_transactions()?.draft_mut().expect(NO_CURRENT))
     }
 
     /// Returns the key's value as the transaction sees it. It asks the cluster only the first time.
     fn read(&mut self, key: &Key, options: &RequestOptions) -> Result<KeyWrite, Error> {
         if !self.draft()?.knows(key) {
             let options = RequestOptions { ttl: None, ..options.clone() };
-            let read = self
-                .backend
-                .call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?
-                .into_read();
+            let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options };
+            let read = self.backend.call(request)?.into_read();
             self.draft_mut()?.observe(key.clone(), read.value.zip(read.version), read.expires);
         }
         Ok(self.draft()?.get(key))
@@ -492,19 +499,25 @@ impl<B: Backend> InTransaction<'_, B> {
             .into());
         }
 
+        // Check every pair before adding any to the transaction.
         let max_value = self.backend.max_value();
         let mut writes = Vec::new();
         for (key, value) in pairs {
-            let value = value.map(Value::from);
-            if let Some(value) = &value {
-                KeyAction::Put(value.clone()).check_limits(max_value)?;
-            }
-            let write = value.map_or(KeyWrite::DELETE, |value| {
-                KeyWrite::put(value, options.ttl.map(Into::into))
-            });
+            let write = match value.map(Value::from) {
+                Some(value) => {
+                    KeyAction::Put(value.clone()).check_limits(max_value)?;
+                    KeyWrite::put(value, options.ttl.map(Into::into))
+                }
+                None => KeyWrite::DELETE,
+            };
             writes.push((Key::new(key).map_err(Error::from)?, write));
         }
-        Ok(writes.into_iter().map(|(key, write)| self.add(key, write)).collect::<Result<_, _>>()?)
+
+        let mut accesses = Vec::new();
+        for (key, write) in writes {
+            accesses.push(self.add(key, write)?);
+        }
+        Ok(accesses)
     }
 
     fn change(

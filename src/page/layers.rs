@@ -14,8 +14,8 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use kvsim_core::ring::Member;
-use kvsim_core::types::{Key, MAX_VNODES, escape};
+use kvsim_core::ring::{Member, weighted_vnodes};
+use kvsim_core::types::{Key, escape};
 use kvsim_sim::api::recording::{KeySample, Label, RecordedEvent, Recording, RingMember, ShortKey};
 use kvsim_sim::api::summary::copies_by_node;
 use kvsim_sim::cluster::Cluster;
@@ -52,36 +52,24 @@ pub struct Moved {
 
 /// Draws the layer with this name. Returns `None` if the recording lacks its subject.
 pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
-    let events = || recording.events.iter().map(|timed| &timed.event);
-    let dial = |wanted: &str| {
-        events().find_map(|event| match event {
-            RecordedEvent::Ring { id, members, replicas, .. } if id == wanted => {
-                Some(Dial::new(members, *replicas))
-            }
-            _ => None,
-        })
-    };
-
-    match name.splitn(3, '/').collect::<Vec<_>>()[..] {
-        ["arcs", ring] => Some(Layer::Arcs(dial(ring)?.arcs())),
-        ["dots", ring, wanted] => {
-            let mut sample = KeySample::default();
-            events().find(|event| {
-                let RecordedEvent::Keys { id, change } = event else { return false };
-                sample.apply(change);
-                id == wanted
-            })?;
-            Some(Layer::Dots(Dots { svg: dial(ring)?.dots(&sample) }))
+    let parts: Vec<&str> = name.splitn(3, '/').collect();
+    match parts[..] {
+        ["arcs", ring] => Some(Layer::Arcs(find_dial(recording, ring)?.arcs())),
+        ["dots", ring, keys] => {
+            let sample = find_sample(recording, keys)?;
+            Some(Layer::Dots(Dots { svg: find_dial(recording, ring)?.dots(&sample) }))
         }
         ["walk", ring, text] => {
+            let dial = find_dial(recording, ring)?;
             // Long keys are abbreviated, so look up the full key in the events.
-            let known = events()
-                .filter_map(key_of)
-                .find(|key| key.to_string() == text)
-                .map(|key| key.0.clone());
-            Some(Layer::Walk(walk::draw(&dial(ring)?, &known.or_else(|| typed_key(text))?)))
+            let key = match events(recording).filter_map(key_of).find(|key| key.to_string() == text)
+            {
+                Some(known) => known.0.clone(),
+                None => typed_key(text)?,
+            };
+            Some(Layer::Walk(walk::draw(&dial, &key)))
         }
-        ["moved", wanted] => events().find_map(|event| match event {
+        ["moved", wanted] => events(recording).find_map(|event| match event {
             RecordedEvent::Moved { id, movement } if id == wanted => {
                 Some(Layer::Moved(Moved { panels: movement::panels(movement) }))
             }
@@ -89,6 +77,35 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
         }),
         _ => None,
     }
+}
+
+fn events(recording: &Recording) -> impl Iterator<Item = &RecordedEvent> {
+    recording.events.iter().map(|timed| &timed.event)
+}
+
+/// Returns the dial of the ring whose id is `wanted`.
+fn find_dial(recording: &Recording, wanted: &str) -> Option<Dial> {
+    for event in events(recording) {
+        if let RecordedEvent::Ring { id, members, replicas, .. } = event
+            && id == wanted
+        {
+            return Some(Dial::new(members, *replicas));
+        }
+    }
+    None
+}
+
+/// Replays the changes of the key sample, up to the one whose id is `wanted`.
+fn find_sample(recording: &Recording, wanted: &str) -> Option<KeySample> {
+    let mut sample = KeySample::default();
+    for event in events(recording) {
+        let RecordedEvent::Keys { id, change } = event else { continue };
+        sample.apply(change);
+        if id == wanted {
+            return Some(sample);
+        }
+    }
+    None
 }
 
 /// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later
@@ -148,8 +165,13 @@ impl LayerNames {
 
     /// Skips small changes when there are many dots. The page then reuses the previous drawing.
     fn add_dots(&mut self, recording: &Recording) {
-        let (mut ring, mut keys) = ("", None);
-        let (mut sample, mut drawn) = (KeySample::default(), 0);
+        // The ids of the current ring and sample.
+        let mut ring = "";
+        let mut keys = None;
+        let mut sample = KeySample::default();
+        // The size of the sample in the last drawing.
+        let mut drawn = 0;
+
         for timed in &recording.events {
             let is_due = match &timed.event {
                 RecordedEvent::Ring { id, .. } => mem::replace(&mut ring, id) != id,
@@ -173,12 +195,18 @@ impl LayerNames {
 
     /// Follows the key in focus as `web/src/model/cluster.ts` does.
     fn add_walks(&mut self, recording: &Recording) {
-        let (mut ring, mut focus, mut named) = ("", None, Vec::new());
+        let mut ring = "";
+        let mut focus = None;
+        // All rings so far, and all keys that have been in focus.
         let mut rings = Vec::new();
+        let mut named = Vec::new();
         // The key in focus when the present command began, its number of requests, and the kinds of
         // its marks.
-        let (mut earlier_focus, mut requests, mut marks) = (None, 0, Vec::new());
-        for event in recording.events.iter().map(|timed| &timed.event) {
+        let mut earlier_focus = None;
+        let mut requests = 0;
+        let mut marks = Vec::new();
+
+        for event in events(recording) {
             let key = key_of(event);
             match event {
                 RecordedEvent::Ring { id, .. } => {
@@ -186,7 +214,8 @@ impl LayerNames {
                     rings.push(ring);
                 }
                 RecordedEvent::Command { text } => {
-                    (earlier_focus, marks) = (focus, Vec::new());
+                    earlier_focus = focus;
+                    marks.clear();
                     requests = if is_bulk(text) { SHOWN_REQUESTS } else { 0 };
                 }
                 RecordedEvent::Mark { kind, .. } if marks.contains(kind) => {
@@ -207,12 +236,12 @@ impl LayerNames {
             self.shown_walks.extend(focus.map(|key| format!("walk/{ring}/{key}")));
         }
 
+        // A viewer may look for a recent key on any of the rings.
         named.dedup();
         rings.dedup();
+        let recent = &named[named.len().saturating_sub(FEW_KEYS)..];
         for ring in rings {
-            self.other_walks.extend(
-                named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")),
-            );
+            self.other_walks.extend(recent.iter().map(|key| format!("walk/{ring}/{key}")));
         }
     }
 }
@@ -281,8 +310,8 @@ pub struct Preview {
 pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) -> Preview {
     let scale = f64::from(vnodes) / f64::from(cluster.config().vnodes);
     let scaled = |member: &Member| {
-        let vnodes = (f64::from(member.vnodes) * scale).round() as u16;
-        Member { vnodes: vnodes.clamp(1, MAX_VNODES), ..member.clone() }
+        let vnodes = weighted_vnodes(member.vnodes, scale);
+        Member { vnodes, ..member.clone() }
     };
     let members: Vec<Member> = cluster.world_view().ring_members().iter().map(scaled).collect();
     let dial = Dial::new(&RingMember::all(&members, &members), replicas);

@@ -36,12 +36,14 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         }
     }
     rows.sort_unstable();
+
     let y = |row: (Time, usize)| 130.0 + 40.0 * rows.partition_point(|other| *other < row) as f64;
     let x = |node: &str| {
         290.0 + 210.0 * nodes.iter().position(|other| *other == node).unwrap_or(0) as f64
     };
     let bottom = 120.0 + 40.0 * rows.len() as f64;
 
+    // Draw a lifeline for each node, and the time of each row.
     let title = match put {
         Some(value) => format!("put {} = {}", short(key, 20), short(value, 20)),
         None => format!("{operation} {}", short(key, 40)),
@@ -58,6 +60,7 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(trace.started)));
     }
 
+    // Draw each message as an arrow, or as a dot if a node sends it to itself.
     for (nth, message) in messages.iter().enumerate() {
         let from = (x(&message.from), y((message.sent, 0)));
         let to = (x(&message.to), y((end(message), nth + 1)));
@@ -75,6 +78,7 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         let (gap, class) = if to.0 > from.0 { (12.0, "") } else { (-12.0, "end") };
         svg.text((to.0 + gap, to.1), class, &format!("{}{fate}", message.kind.name()));
     }
+
     svg.text((24.0, bottom + 36.0), "bold", &outcome(trace));
     svg.finish()
 }

@@ -4,7 +4,6 @@
 //! Inside quotes only files are offered.
 
 use std::collections::BTreeSet;
-use std::fs::DirEntry;
 use std::path::{self, Path};
 
 use kvsim_core::types::{Key, Level};
@@ -35,7 +34,9 @@ impl UsedKeys {
         if self.0.len() == 10 * RECENT_KEYS {
             self.0 = self.latest().into_iter().rev().cloned().collect();
         }
-        self.0.extend(Key::new(key).ok());
+        if let Ok(key) = Key::new(key) {
+            self.0.push(key);
+        }
     }
 
     /// Returns the recently used keys, newest first, quoted for the prompt.
@@ -102,7 +103,10 @@ pub fn word_at_end(text: &str) -> CursorWord<'_> {
     let start = start.unwrap_or(text.len());
     let word = &text[start..];
     let role = if let Some((name, before)) = words.split_first() {
-        grammar::find(name).map_or(WordRole::Nothing, |spec| role_in(spec, before, word))
+        match grammar::find(name) {
+            Some(spec) => role_in(spec, before, word),
+            None => WordRole::Nothing,
+        }
     } else {
         WordRole::Command
     };
@@ -163,37 +167,28 @@ impl CursorWord<'_> {
             }
             _ => self.word.to_owned(),
         };
-        let (directory, start) =
-            typed.split_at(typed.rfind(path::is_separator).map_or(0, |at| at + 1));
-        let entries = Path::new(".")
-            .join(paths::expand_home(directory))
-            .read_dir()
-            .into_iter()
-            .flatten()
-            .flatten();
-        let name = |entry: DirEntry| {
-            Some(
-                entry.file_name().into_string().ok()?
-                    + if entry.path().is_dir() { "/" } else { "" },
-            )
-        };
-        let names: BTreeSet<_> =
-            entries.filter_map(name).filter(|name| name.starts_with(start)).collect();
+        let name_start = typed.rfind(path::is_separator).map_or(0, |at| at + 1);
+        let (directory, start) = typed.split_at(name_start);
+        let names = names_in(directory, start);
 
         // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
         let path_of = |name: &String| format!("{directory}{name}");
         let is_plain = typed == self.word
             && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
-        let complete = |name: &String| {
-            let mut path =
-                if is_plain { path_of(name) } else { escape::quoted(path_of(name).as_bytes()) };
-            // Leave the quote open, so that completion can continue inside the directory.
-            if !is_plain && name.ends_with('/') {
-                path.pop();
+
+        let mut files = Vec::new();
+        for name in &names {
+            let mut path = path_of(name);
+            if !is_plain {
+                path = escape::quoted(path.as_bytes());
+                // Leave the quote open, so that completion can continue inside the directory.
+                if name.ends_with('/') {
+                    path.pop();
+                }
             }
-            (escape::escaped(name.as_bytes()), path)
-        };
-        names.iter().map(complete).collect()
+            files.push((escape::escaped(name.as_bytes()), path));
+        }
+        files
     }
 
     /// Returns the completions of the word, in the order in which they are offered.
@@ -267,17 +262,39 @@ impl CursorWord<'_> {
     }
 }
 
+/// Returns the readable names in `directory` that begin with `start`. The name of a directory ends
+/// with a slash.
+fn names_in(directory: &str, start: &str) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let directory = Path::new(".").join(paths::expand_home(directory));
+    let Ok(entries) = directory.read_dir() else { return names };
+    for entry in entries.flatten() {
+        let Ok(mut name) = entry.file_name().into_string() else { continue };
+        if entry.path().is_dir() {
+            name.push('/');
+        }
+        if name.starts_with(start) {
+            names.insert(name);
+        }
+    }
+    names
+}
+
 /// Returns role completions, using only the most recent key.
 fn roles(keys: &[String]) -> Vec<String> {
-    let keys = keys.first().into_iter();
-    let of_keys = keys.flat_map(|key| [format!("@primary:{key}"), format!("@replica:{key}")]);
-    ["@leader", "@last"].map(str::to_owned).into_iter().chain(of_keys).collect()
+    let mut roles = vec!["@leader".to_owned(), "@last".to_owned()];
+    if let Some(key) = keys.first() {
+        roles.push(format!("@primary:{key}"));
+        roles.push(format!("@replica:{key}"));
+    }
+    roles
 }
 
 /// Returns the first of `node1`, `node2` and so on that is not taken.
 fn free_id(taken: &[String]) -> String {
     let is_free = |id: &String| !taken.iter().any(|known| known.eq_ignore_ascii_case(id));
-    (1..).map(|number: u32| format!("node{number}")).find(is_free).unwrap_or_default()
+    let mut ids = (1..).map(|number: u32| format!("node{number}"));
+    ids.find(is_free).expect("there are more numbers than nodes")
 }
 
 #[cfg(test)]

@@ -82,22 +82,25 @@ impl Console {
             self.track_keys(parsed);
             Ok(())
         });
+
         // Flush buffered output before any potentially slow command.
-        if driver.has_next()
+        let may_buffer = driver.has_next()
             && session.simulation().is_some()
-            && input.command().is_some_and(is_single_request)
-        {
+            && input.command().is_some_and(is_single_request);
+        if may_buffer {
             self.output.start_buffering();
         } else {
             self.output.flush()?;
         }
+
         if !confirm(session, &mut input, driver) {
             self.output.notice("Nothing was changed.");
             return Ok(Ran { flow: Flow::Continue, error: None });
         }
 
         let name = input.name().map(str::to_owned);
-        let stopwatch = (self.is_timing && input.parsed.is_ok()).then(MonotonicClock::start);
+        let is_timed = self.is_timing && input.parsed.is_ok();
+        let stopwatch = if is_timed { Some(MonotonicClock::start()) } else { None };
         let result = self.answer(session, input, driver);
         self.output.end_progress();
         if let Err(CommandError::Output(error)) = result {
@@ -133,16 +136,23 @@ impl Console {
         driver: &mut dyn Driver,
     ) -> io::Result<()> {
         let mut progress = PrintedProgress { output: &mut self.output, driver };
-        reports.into_iter().try_for_each(|report| progress.report(report))
+        for report in reports {
+            progress.report(report)?;
+        }
+        Ok(())
     }
 
     /// Reports that Ctrl-C stopped a script or a line between two commands.
     pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
-        let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
+        let place = match line {
+            Some(line) => format!("line {line}"),
+            None => "the rest of the line".to_owned(),
+        };
         self.output.notice(&format!("Stopped before {place}. All earlier commands have run."));
         Flow::Interrupted
     }
 
+    /// Handles the commands that concern the console, and passes all others to the session.
     fn answer(
         &mut self,
         session: &mut Session,
@@ -158,9 +168,11 @@ impl Console {
                     return Ok(Response::Timing { on: *on });
                 }
                 SessionCommand::History { limit } => {
-                    return Ok(Response::History(
-                        driver.editor().map_or(Vec::new(), |editor| editor.history(*limit)),
-                    ));
+                    let lines = match driver.editor() {
+                        Some(editor) => editor.history(*limit),
+                        None => Vec::new(),
+                    };
+                    return Ok(Response::History(lines));
                 }
                 SessionCommand::Save { path, confirmed } if session.can_save() => {
                     return self.save(session, path.clone(), *confirmed, driver);
@@ -207,21 +219,32 @@ impl Console {
     /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in
     /// use.
     fn check_files(&self, command: &Command) -> Result<(), CommandError> {
-        if let Some(path) = command.written_file().filter(|path| !paths::is_stream(path)) {
+        if let Some(path) = command.written_file()
+            && !paths::is_stream(path)
+        {
             return save::check_outside(path, self.data_dir.as_deref());
         }
-        let (command, place, instead) = match command {
+
+        let refusal = match command {
             Command::Bulk(BulkCommand::Load { path, .. })
                 if paths::is_stream(path) && !self.has_data_input =>
             {
-                ("load -", "this session", "name a file, or pipe the data into `kvsim -c 'load -'`")
+                UsageError::NotHere {
+                    command: "load -",
+                    place: "this session",
+                    instead: "name a file, or pipe the data into `kvsim -c 'load -'`".to_owned(),
+                }
             }
             Command::Bulk(BulkCommand::Dump { .. }) if self.output.format == OutputFormat::Json => {
-                ("dump -", "the JSON format", "name a file, or omit `--format json`")
+                UsageError::NotHere {
+                    command: "dump -",
+                    place: "the JSON format",
+                    instead: "name a file, or omit `--format json`".to_owned(),
+                }
             }
             _ => return Ok(()),
         };
-        Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
+        Err(refusal.into())
     }
 
     /// Remembers the keys of a command. A `ring` without a key gets the last one that was read or
@@ -230,6 +253,7 @@ impl Console {
         if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
             key.clone_from(&self.last_key);
         }
+
         let keys = command.keys();
         if *effect != Effect::Looks
             && let Some(key) = keys.last()
@@ -260,7 +284,8 @@ fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) ->
         question = session.question_before(&parsed.command)?;
         Ok(())
     });
-    let (Some(question), Ok(parsed)) = (question, &mut input.parsed) else { return true };
+    let Some(question) = question else { return true };
+    let Ok(parsed) = &mut input.parsed else { return true };
 
     if let Command::Operator(OperatorCommand::ClearData { confirmed })
     | Command::Session(SessionCommand::Reset { confirmed }) = &mut parsed.command

@@ -85,17 +85,22 @@ impl LineEditor {
     /// Adds a line to the history and to its file. Returns a warning the first time that the file
     /// cannot be written.
     pub fn add_to_history(&mut self, line: &str) -> rustyline::Result<Option<String>> {
-        if self.editor.add_history_entry(line)?
-            && let Some(path) = &self.history_file
-            && let Err(error) = create_private(path)
-                .map_err(Into::into)
-                .and_then(|()| self.editor.append_history(path))
-            && !mem::replace(&mut self.has_warned, true)
+        let is_added = self.editor.add_history_entry(line)?;
+        if !is_added {
+            return Ok(None);
+        }
+        let Some(path) = &self.history_file else { return Ok(None) };
+
+        let saved = match create_private(path) {
+            Ok(()) => self.editor.append_history(path),
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = saved
+            && !self.has_warned
         {
-            return Ok(Some(format!(
-                "the command history cannot be saved in {}: {error}",
-                escape::path(path)
-            )));
+            self.has_warned = true;
+            let path = escape::path(path);
+            return Ok(Some(format!("the command history cannot be saved in {path}: {error}")));
         }
         Ok(None)
     }
@@ -156,7 +161,8 @@ pub(crate) enum NextChapter {
 /// Asks which chapter of the demo comes next. Without an editor the demo runs through.
 pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
     let Some(editor) = editor else { return NextChapter::Forward };
-    match editor.ask(MORE).as_deref().unwrap_or("q") {
+    let Some(answer) = editor.ask(MORE) else { return NextChapter::End };
+    match answer.as_str() {
         answer if answer.starts_with('q') => NextChapter::End,
         answer if answer.starts_with('b') => NextChapter::Back,
         "" | "n" | "next" => NextChapter::Forward,
@@ -185,11 +191,12 @@ pub fn typed_in(text: &str) -> Cow<'_, str> {
 
 /// Strips a leading prompt, including a transaction prompt such as `kvsim t1> `.
 fn after_prompt(line: &str) -> Option<&str> {
-    let in_transaction = || {
-        let (name, rest) = line.strip_prefix("kvsim ")?.split_once("> ")?;
-        name.trim_end_matches('!').chars().all(char::is_alphanumeric).then_some(rest)
-    };
-    line.strip_prefix(PROMPT).or_else(in_transaction)
+    if let Some(rest) = line.strip_prefix(PROMPT) {
+        return Some(rest);
+    }
+    let (name, rest) = line.strip_prefix("kvsim ")?.split_once("> ")?;
+    let is_transaction = name.trim_end_matches('!').chars().all(char::is_alphanumeric);
+    if is_transaction { Some(rest) } else { None }
 }
 
 /// Returns `kvsim/history` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in

@@ -34,6 +34,7 @@ pub(super) fn run(
     cluster.refresh();
     // A node may have exited since the last command.
     cluster.note_faults(false);
+
     let answer = match command {
         // As the operator, kvsim records no history and starts no clients.
         command if cluster.is_operator() => run_plain(cluster, command, progress),
@@ -46,6 +47,7 @@ pub(super) fn run(
     if let Some(detour) = cluster.take_detour() {
         progress.report(Report::Note(detour))?;
     }
+
     match answer {
         // Leave verdicts unwrapped, because the script driver matches on them.
         Ok(response @ Response::Judged { .. }) => Ok(response),
@@ -76,8 +78,10 @@ fn stopped(spec: &Spec, error: CommandError) -> CommandError {
         CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
         CommandError::Cluster { error, hint } if error.is_indeterminate() => {
             // The outcome is indeterminate, as after a timeout, so keep the retry advice.
-            let advice = hint.map_or(String::new(), |hint| format!("; {hint}"));
-            format!(", but may still take effect{advice}")
+            match hint {
+                Some(hint) => format!(", but may still take effect; {hint}"),
+                None => ", but may still take effect".to_owned(),
+            }
         }
         CommandError::Cluster { .. } if spec.effect == Effect::Writes => {
             "; nothing was changed".to_owned()
@@ -96,8 +100,10 @@ fn run_plain(
 ) -> Result<Response, CommandError> {
     // Skip admission inside a spoiled transaction, where the command will be rejected.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
-        cluster.permit =
-            demand::estimate(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
+        cluster.permit = match demand::estimate(&command) {
+            Some(demand) => cluster.admit(demand)?,
+            None => None,
+        };
     }
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
@@ -131,17 +137,16 @@ fn run_plain(
 }
 
 pub(super) fn clients_ended(report: ClientsReport) -> Report {
-    Report::Ended(
-        "clients",
-        Box::new(Ok(Response::Live(Box::new(command::clients_ended(report, &Hints::PROMPT))))),
-    )
+    let response = Response::Live(Box::new(command::clients_ended(report, &Hints::PROMPT)));
+    Report::Ended("clients", Box::new(Ok(response)))
 }
 
 fn report_clients(
     report: Option<ClientsReport>,
     progress: &mut dyn Progress,
 ) -> std::io::Result<()> {
-    report.map_or(Ok(()), |report| progress.report(clients_ended(report)))
+    let Some(report) = report else { return Ok(()) };
+    progress.report(clients_ended(report))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
@@ -176,6 +181,8 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
             MAX_BENCHMARK_OPS,
         )?;
     }
+
+    // A given number of operations replaces the time limit.
     let duration = if ops.is_some() { Duration::MAX } else { Duration::SECOND };
     let workloads = WORKLOADS.map(|(_, reads)| ClientsOptions {
         reads,
@@ -183,6 +190,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
         ..ClientsOptions::new(Load::Clients(BENCHMARK_CLIENTS))
     });
     let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
+
     if cluster.must_stop() {
         return Err(CommandError::Stopped { command: "benchmark", holds: String::new() });
     }

@@ -42,9 +42,10 @@ pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
         Ok(all) => {
             Box::new(all.flatten().map(|one| Input::new(split::joined(&one.words), parse(one))))
         }
-        Err(error) => Box::new(
-            [Input::new(String::from_utf8_lossy(line).into_owned(), Err(error))].into_iter(),
-        ),
+        Err(error) => {
+            let text = String::from_utf8_lossy(line).into_owned();
+            Box::new([Input::new(text, Err(error))].into_iter())
+        }
     }
 }
 
@@ -141,7 +142,8 @@ impl LostStep {
         let which = match (open.current(), self.enters) {
             (Some(_), _) => Spoils::Current,
             (None, Some(_)) if open.names().is_empty() => Spoils::New,
-            (None, enters) => enters?,
+            (None, Some(entered)) => entered,
+            (None, None) => return None,
         };
         if open.failed_step().is_none() {
             open.spoil(which, &self.step);
@@ -160,7 +162,8 @@ pub fn entered_by(line: &str) -> Option<Spoils> {
         let Some(typed) = words.next() else { continue };
         let known = grammar::find(typed);
         let meant = known.or_else(|| {
-            grammar::find(suggest::synonym(typed).or_else(|| grammar::nearest(typed))?)
+            let guess = suggest::synonym(typed).or_else(|| grammar::nearest(typed))?;
+            grammar::find(guess)
         });
         match meant.map(|spec| spec.name) {
             Some("begin") => return Some(Spoils::New),

@@ -55,42 +55,52 @@ pub struct Script {
 
 impl Script {
     pub fn from_source(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
-        let (name, input, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
-            LineSource::File(path) => return Script::open(path, is_trusted),
-            LineSource::Text(text) => (
-                "-c",
-                Box::new(lines(Cursor::new(text.clone())).map(|line| script_line(line, true))),
-                None,
-            ),
+        match source {
+            LineSource::File(path) => Script::open(path, is_trusted),
+            LineSource::Text(text) => Ok(Script::from_text(text)),
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
-                // Another thread reads, since a blocked read would not notice Ctrl-C.
-                let (sender, receiver) = sync_channel(BATCHES_AHEAD);
-                let waker = sender.clone();
-                let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
-                // The waker keeps the channel open, so the end of the input needs a message of its
-                // own.
-                thread::spawn(move || {
-                    input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines))
-                });
-                let batches = receiver.into_iter().take_while(|batch| !batch.is_empty());
-                ("standard input", Box::new(batches.flat_map(script_lines)), Some(waker))
+                Ok(Script::from_stdin(is_trusted))
             }
-        };
+        }
+    }
 
-        // Piped input is untrusted. Terminal input and `-c` come from the user.
-        let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
-        let access = FileAccess::for_script(None, is_trusted || is_typed);
-        Ok(Script { name: name.to_owned(), access, input: without_byte_order_mark(input), waker })
+    /// Reads the text of `-c`, which is trusted because it comes from the user.
+    fn from_text(text: &str) -> Script {
+        let input = lines(Cursor::new(text.to_owned())).map(|line| script_line(line, true));
+        Script {
+            name: "-c".to_owned(),
+            access: FileAccess::for_script(None, true),
+            input: without_byte_order_mark(Box::new(input)),
+            waker: None,
+        }
+    }
+
+    fn from_stdin(is_trusted: bool) -> Script {
+        // Another thread reads, since a blocked read would not notice Ctrl-C.
+        let (sender, receiver) = sync_channel(BATCHES_AHEAD);
+        let waker = sender.clone();
+        let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
+        // The waker keeps the channel open, so the end of the input needs a message of its own.
+        thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
+        let batches = receiver.into_iter().take_while(|batch| !batch.is_empty());
+
+        // Piped input is untrusted, but terminal input comes from the user.
+        let is_typed = io::stdin().is_terminal();
+        Script {
+            name: "standard input".to_owned(),
+            access: FileAccess::for_script(None, is_trusted || is_typed),
+            input: without_byte_order_mark(Box::new(batches.flat_map(script_lines))),
+            waker: Some(waker),
+        }
     }
 
     pub fn open(path: &Path, is_trusted: bool) -> Result<Script, CommandError> {
         let name = file_name(path);
         let file = files::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::for_script(Some(path), is_trusted);
-        let input: Box<dyn Iterator<Item = _>> = if file
-            .metadata()
-            .is_ok_and(|metadata| metadata.is_file())
-        {
+
+        let is_regular = file.metadata().is_ok_and(|metadata| metadata.is_file());
+        let input: ScriptLines = if is_regular {
             Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
         } else {
             // Reads from a pipe or device may block.
@@ -126,7 +136,7 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
                 return Err(io::Error::other("a line is too long"));
             }
         }
-        Ok((count > 0).then_some(line))
+        if count == 0 { Ok(None) } else { Ok(Some(line)) }
     };
     iter::from_fn(move || read_line().transpose())
 }

@@ -34,10 +34,13 @@ pub fn simulated(
     let records = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
-    let data_dir = directory
-        .map(|path| DataDir::new(path, LockedDir::lock(path)?))
-        .transpose()
-        .map_err(Error::from)?;
+    let data_dir = match directory {
+        Some(path) => {
+            let lock = LockedDir::lock(path).map_err(Error::from)?;
+            Some(DataDir::new(path, lock).map_err(Error::from)?)
+        }
+        None => None,
+    };
     let (simulation, mut opened) =
         Simulation::open(options, data_dir, records, output.interrupt.clone())?;
     drop(spinner);
@@ -113,7 +116,9 @@ fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> 
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
         _ => format!("reads need {}, writes need {}", need(read), need(write)),
     });
-    details.extend(cluster.config().capacity.map(|capacity| format!("capacity {}", capacity.rate)));
+    if let Some(capacity) = cluster.config().capacity {
+        details.push(format!("capacity {}", capacity.rate));
+    }
     details.extend(stored_settings::unusual(cluster.config()));
     details.push(format!("seed {seed}"));
 

@@ -104,8 +104,11 @@ impl Printer {
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
         if let Some(lines) = response.dumped_lines() {
-            let escaped = self.answer_style.terminal.then(|| escape_fields(lines));
-            self.write_answer(escaped.as_ref().map_or(lines, String::as_bytes))?;
+            if self.answer_style.terminal {
+                self.write_answer(escape_fields(lines).as_bytes())?;
+            } else {
+                self.write_answer(lines)?;
+            }
             self.answer_as_note(response);
             return Ok(());
         }

@@ -63,7 +63,9 @@ impl Driver for Prompt {
         result: &CommandResult,
     ) -> io::Result<()> {
         output.result(name, result, None)?;
-        if let (Ok(response), true) = (result, self.shows_tips) {
+        if self.shows_tips
+            && let Ok(response) = result
+        {
             output.tip(response);
         }
         Ok(())
@@ -76,10 +78,11 @@ impl Prompt {
         loop {
             let waiting = MonotonicClock::start();
             match self.editor.read_command(&prompt(repl), repl.names()) {
-                Ok(line)
-                    if io::stdin().is_terminal()
-                        && self.paste.is_output(&line, waiting.elapsed()) => {}
                 Ok(line) => {
+                    if io::stdin().is_terminal() && self.paste.is_output(&line, waiting.elapsed()) {
+                        continue;
+                    }
+
                     // Each line is saved before it runs, because the program may be killed during
                     // the command.
                     if let Some(note) = self.editor.add_to_history(&line)? {

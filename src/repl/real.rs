@@ -73,6 +73,7 @@ pub(crate) fn run_engines(
             }
             started => started?,
         };
+
         // All engines run the same lines, and would save to the same file.
         repl.console.save_prefix = format!("{name}-");
         // Only the first engine could consume standard input.
@@ -84,7 +85,10 @@ pub(crate) fn run_engines(
             Session::Real { cluster, .. } => cluster.version.clone(),
             Session::Simulated(_) => env!("CARGO_PKG_VERSION").to_owned(),
         };
-        runs.extend(batch.last_verdict.take().map(|verdict| (name, version, verdict)));
+        if let Some(verdict) = batch.last_verdict.take() {
+            runs.push((name, version, verdict));
+        }
+
         let ran = batch.finish(&mut repl, ran);
         match repl.end(ran.map_err(ReplError::from))? {
             SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
@@ -96,10 +100,13 @@ pub(crate) fn run_engines(
     let mut output = options.printer();
     output.heading("all")?;
     output.answer("run", &engine::comparison(&runs, &left_out))?;
-    let has = |decision| runs.iter().any(|(.., verdict)| verdict.is_linearizable() == decision);
+
+    let verdicts: Vec<_> = runs.iter().map(|(.., verdict)| verdict.is_linearizable()).collect();
+    if verdicts.contains(&Some(false)) {
+        return Ok(SessionStatus::Failed);
+    }
     Ok(match status {
-        _ if has(Some(false)) => SessionStatus::Failed,
-        SessionStatus::Done if has(None) => SessionStatus::Undecided,
+        SessionStatus::Done if verdicts.contains(&None) => SessionStatus::Undecided,
         status => status,
     })
 }
@@ -110,8 +117,9 @@ fn run_and_check(
     options: &SessionOptions,
     batch: &mut Batch,
 ) -> Result<Flow, CommandError> {
-    let flow =
-        script::run(repl, Script::from_source(&options.input, options.trusts_scripts)?, batch)?;
+    let script = Script::from_source(&options.input, options.trusts_scripts)?;
+    let flow = script::run(repl, script, batch)?;
+
     // A second check would read all keys again, and count these reads too.
     if flow == Flow::Interrupted || batch.last_verdict.is_some() {
         return Ok(flow);
@@ -140,7 +148,10 @@ fn session(
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
 ) -> Result<Repl, ReplError> {
     let target = options.save.as_ref().map(|path| SaveTarget::from_flag(path, None)).transpose()?;
-    target.as_ref().map_or(Ok(()), SaveTarget::check_for_engine)?;
+    if let Some(target) = &target {
+        target.check_for_engine()?;
+    }
+
     descriptors_for_connections(WANTED_DESCRIPTORS);
     let mut cluster = open()?;
     cluster.set_interrupt(output.interrupt.flag());
@@ -150,7 +161,7 @@ fn session(
         Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
         _ => (
             engine::opening(&mut cluster),
-            cluster.take_detour().into_iter().collect::<Vec<_>>(),
+            cluster.take_detour().into_iter().collect(),
             suggestions(&cluster),
         ),
     };

@@ -257,7 +257,9 @@ pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), Command
 
 /// Prepends `prefix` to the file name.
 pub fn add_prefix(path: &mut PathBuf, prefix: &str) {
-    if let Some(name) = path.file_name().filter(|_| !prefix.is_empty()) {
+    if !prefix.is_empty()
+        && let Some(name) = path.file_name()
+    {
         let mut prefixed = OsString::from(prefix);
         prefixed.push(name);
         path.set_file_name(prefixed);

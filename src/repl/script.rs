@@ -55,12 +55,13 @@ impl Batch {
             Ok(Flow::Interrupted) => return Ok(SessionStatus::Interrupted),
             Ok(_) => {
                 if let Session::Real { cluster, .. } = &mut repl.session {
-                    let _ = repl
-                        .console
-                        .report(cluster.finish_clients().map(engine::clients_ended), &mut self);
+                    let report = cluster.finish_clients().map(engine::clients_ended);
+                    // The reader may be gone.
+                    let _ = repl.console.report(report, &mut self);
                 }
             }
         }
+
         Ok(match self.failures {
             0 => SessionStatus::Done,
             failures if failures == self.undecided => SessionStatus::Undecided,
@@ -71,10 +72,16 @@ impl Batch {
 
 impl Driver for Batch {
     fn judge(&mut self, result: &CommandResult) {
-        self.failures += u64::from(!result.as_ref().is_ok_and(Response::ok));
+        let has_succeeded = result.as_ref().is_ok_and(Response::ok);
+        if !has_succeeded {
+            self.failures += 1;
+        }
+
         match result {
             Ok(Response::Judged { verdict, .. }) => {
-                self.undecided += u64::from(verdict.is_linearizable().is_none());
+                if verdict.is_linearizable().is_none() {
+                    self.undecided += 1;
+                }
                 self.last_verdict = Some((**verdict).clone());
             }
             Ok(Response::Saved { .. }) => {}
@@ -104,8 +111,9 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
             "remove this `source` command",
         ));
     }
-    if script_header::from_file(&path, &script.access)
-        .is_ok_and(|header| header != ScriptHeader::default())
+
+    if let Ok(header) = script_header::from_file(&path, &script.access)
+        && header != ScriptHeader::default()
     {
         repl.console.output.note(&format!(
             "`source` runs on this cluster; use `kvsim run {name}` to apply the `# with:` line"
@@ -115,7 +123,10 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
     repl.sourcing.push(path);
     let flow = run(repl, script, outer);
     repl.sourcing.pop();
-    flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
+    match flow {
+        Ok(Flow::Exit) => Ok(Flow::Continue),
+        other => other,
+    }
 }
 
 /// Runs the lines of a script. `outer` handles confirmations and evaluates the results.
@@ -160,6 +171,7 @@ fn run_lines(
         } else if !comments.is_empty() {
             narrate(repl, &mem::take(&mut comments), &access);
         }
+
         if text.starts_with(b"# chapter:") {
             chapters += 1;
             if chapters == 2 {
@@ -170,10 +182,8 @@ fn run_lines(
             }
         }
 
-        let flow = repl.run_line(
-            text,
-            &mut LineDriver { outer, access: &access, may_reset, number, has_next },
-        )?;
+        let mut driver = LineDriver { outer, access: &access, may_reset, number, has_next };
+        let flow = repl.run_line(text, &mut driver)?;
         if flow != Flow::Continue || outer.bails() {
             return Ok(flow);
         }
@@ -185,7 +195,8 @@ fn run_lines(
 /// Records the title, paragraphs and questions in `comments`, ignoring parse errors.
 fn narrate(repl: &mut Repl, comments: &str, access: &FileAccess) {
     let Some(simulation) = repl.current().simulation() else { return };
-    for chapter in lessons::read(comments, "", access).unwrap_or_default() {
+    let Ok(chapters) = lessons::read(comments, "", access) else { return };
+    for chapter in chapters {
         for event in chapter.steps.iter().filter_map(|step| step.event()) {
             simulation.narrate(event);
         }

@@ -54,10 +54,10 @@ impl Session {
             Session::Real { cluster, .. } => {
                 let result = engine::run(cluster, parsed.spec, parsed.command.clone(), progress);
                 let result = result.map_err(|error| kind_of(cluster).refusal(&parsed, error));
-                let step = result
-                    .as_ref()
-                    .err()
-                    .and_then(|error| LostStep::from_command(&parsed.command, &typed.text, error));
+                let step = match &result {
+                    Ok(_) => None,
+                    Err(error) => LostStep::from_command(&parsed.command, &typed.text, error),
+                };
                 self.answer(typed, step, result)
             }
         }
@@ -70,10 +70,10 @@ impl Session {
         step: Option<LostStep>,
         result: CommandResult,
     ) -> CommandResult {
-        match (self.simulation(), step) {
-            (Some(simulation), step) => simulation.add_answered(typed, step, Some(&result)),
-            (None, Some(step)) => self.lose_input(step),
-            (None, None) => {}
+        if let Some(simulation) = self.simulation() {
+            simulation.add_answered(typed, step, Some(&result));
+        } else if let Some(step) = step {
+            self.lose_input(step);
         }
         result
     }
@@ -92,12 +92,14 @@ impl Session {
         match self {
             Session::Simulated(simulation) => simulation.take_reports(),
             Session::Real { cluster, .. } => {
-                let notes = cluster.own_nodes().map(|own| own.take_notes()).unwrap_or_default();
-                notes
-                    .into_iter()
-                    .map(Report::Note)
-                    .chain(cluster.take_clients().map(engine::clients_ended))
-                    .collect()
+                let mut reports = Vec::new();
+                if let Some(own) = cluster.own_nodes() {
+                    reports.extend(own.take_notes().into_iter().map(Report::Note));
+                }
+                if let Some(clients) = cluster.take_clients() {
+                    reports.push(engine::clients_ended(clients));
+                }
+                reports
             }
         }
     }
@@ -123,7 +125,10 @@ impl Session {
                 Command::Session(SessionCommand::Reset { confirmed: false }),
                 Session::Simulated(simulation),
             ) => {
-                let place = simulation.data_dir().map_or("memory".to_owned(), escape::path);
+                let place = match simulation.data_dir() {
+                    Some(path) => escape::path(path),
+                    None => "memory".to_owned(),
+                };
                 Some(format!(
                     "Delete all data in {place} and start a new cluster? This cannot be undone."
                 ))
@@ -137,7 +142,10 @@ impl Session {
 
     /// Returns false for live nodes, where nothing is recorded.
     pub fn can_save(&self) -> bool {
-        !matches!(self, Session::Real { cluster, .. } if cluster.is_operator())
+        match self {
+            Session::Simulated(_) => true,
+            Session::Real { cluster, .. } => !cluster.is_operator(),
+        }
     }
 
     pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
@@ -159,7 +167,10 @@ impl Session {
             Session::Real { cluster, .. } => {
                 let prefix = cluster.prefix.clone();
                 let removed = cluster.close()?;
-                Ok((removed > 0).then(|| engine::removed_keys(removed, &prefix)))
+                if removed == 0 {
+                    return Ok(None);
+                }
+                Ok(Some(engine::removed_keys(removed, &prefix)))
             }
         }
     }
@@ -170,7 +181,10 @@ impl Session {
 
     /// Returns true if the data outlives the session.
     pub fn keeps_data(&self) -> bool {
-        !matches!(self, Session::Simulated(simulation) if simulation.data_dir().is_none())
+        match self {
+            Session::Simulated(simulation) => simulation.data_dir().is_some(),
+            Session::Real { .. } => true,
+        }
     }
 
     pub fn nodes(&self) -> Vec<String> {
@@ -197,19 +211,24 @@ impl Session {
     pub fn unfinished_transactions(&mut self) -> Vec<String> {
         let keeps_data = self.keeps_data();
         let Some(open) = self.transactions() else { return Vec::new() };
-        let dropped = open
-            .names()
-            .into_iter()
-            .map(|name| format!("{name} was not committed, so its writes are dropped"));
-        let unknown = open.indeterminate_names().into_iter().filter(|_| keeps_data).map(|name| {
-            format!(
-                "{name} may or may not have committed, and another session cannot retry it; in \
-                 the next session, `advance` past its timeout and read its keys in a transaction, \
-                 then run it again only if its writes are missing and no other client writes \
-                 those keys"
-            )
-        });
-        dropped.chain(unknown).collect()
+
+        let mut notes = Vec::new();
+        for name in open.names() {
+            notes.push(format!("{name} was not committed, so its writes are dropped"));
+        }
+
+        // An unknown outcome matters only if a later session can see the data.
+        if keeps_data {
+            for name in open.indeterminate_names() {
+                notes.push(format!(
+                    "{name} may or may not have committed, and another session cannot retry it; \
+                     in the next session, `advance` past its timeout and read its keys in a \
+                     transaction, then run it again only if its writes are missing and no other \
+                     client writes those keys"
+                ));
+            }
+        }
+        notes
     }
 
     fn help(&self, about: HelpSubject) -> Response {

@@ -77,6 +77,8 @@ impl Simulation {
             nodes: options.nodes.unwrap_or(options.config.zones.closest_size(DEFAULT_NODES)),
             ..options.config.clone()
         };
+
+        // A data directory remembers the settings of earlier sessions.
         let mut config = fresh.clone();
         let mut backing = Backing::Memory;
         let mut warning = None;
@@ -88,6 +90,8 @@ impl Simulation {
         let (player, mut opened) =
             Player::open(config, options.test_options.clone(), backing, records, &interrupt)?;
         opened.notes.extend(warning);
+
+        // A replay must begin with the cluster as it opened, which may differ from the flags.
         let start = ClusterConfig {
             nodes: player.cluster.members().len(),
             ..player.cluster.config().clone()
@@ -98,22 +102,19 @@ impl Simulation {
             }
             _ => Vec::new(),
         };
-        let journal = Journal::default();
-        let title = String::new();
-        Ok((
-            Simulation {
-                player,
-                journal,
-                start,
-                recovered,
-                fresh,
-                directory,
-                interrupt,
-                running: None,
-                title,
-            },
-            opened,
-        ))
+
+        let simulation = Simulation {
+            player,
+            journal: Journal::default(),
+            start,
+            recovered,
+            fresh,
+            directory,
+            interrupt,
+            running: None,
+            title: String::new(),
+        };
+        Ok((simulation, opened))
     }
 
     pub fn cluster(&self) -> &Cluster {
@@ -145,7 +146,11 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> CommandResult {
         self.stop_time();
-        self.directory.as_ref().map_or(Ok(()), DataDir::check_usable)?;
+        if let Some(directory) = &self.directory {
+            directory.check_usable()?;
+        }
+
+        // Commands that replace the cluster are handled here. All others go to `apply`.
         let now = self.cluster().now();
         let transaction = self.cluster().transactions().current().map(str::to_owned);
         let mut result = match parsed.command {
@@ -172,16 +177,18 @@ impl Simulation {
             }
             _ => return self.apply(typed, parsed, progress),
         };
-        if let (Ok(Response::Travelled { notes, .. }), Some(name)) = (&mut result, transaction)
+
+        if let Ok(Response::Travelled { notes, .. }) = &mut result
+            && let Some(name) = transaction
             && self.cluster().transactions().current() != Some(&name)
         {
             notes.push(format!("you are no longer in {name}"));
         }
-        let has_new_ring = matches!(result, Ok(Response::Replayed { .. }));
-        let action = if has_new_ring {
-            Action::SetVnodes(self.player.ring().vnodes)
-        } else {
-            Action::Nothing
+
+        // A replay must not travel again, so the entry keeps only the result and a new ring.
+        let action = match result {
+            Ok(Response::Replayed { .. }) => Action::SetVnodes(self.player.ring().vnodes),
+            _ => Action::Nothing,
         };
         self.add(Entry { answer: self.kept(&result), ..Entry::new(typed, action) });
         result
@@ -209,9 +216,11 @@ impl Simulation {
 
         // Do not replay a command that never started, because its file error or Ctrl-C may not
         // recur.
-        let never_started = |error: &CommandError| match error {
-            CommandError::Stopped { .. } => entry.stop.is_none() || effect == Effect::Looks,
-            error => {
+        let never_started = match &result {
+            Ok(_) => false,
+            Err(_) if has_played => false,
+            Err(CommandError::Stopped { .. }) => entry.stop.is_none() || effect == Effect::Looks,
+            Err(error) => {
                 opens_file
                     && matches!(
                         error.code(),
@@ -219,22 +228,22 @@ impl Simulation {
                     )
             }
         };
-        match (&result, command) {
-            (Err(error), command) if !has_played && never_started(error) => {
-                entry.action = LostStep::from_command(&command, entry.text(), error)
-                    .map_or(Action::Nothing, Action::Spoil);
-                entry.answer = self.kept(&result);
-            }
-            (_, Command::Bulk(BulkCommand::Dump { options, .. })) => {
-                entry.action = Action::ReadAll(options);
-                entry.answer = self.kept(&result);
-            }
-            (_, command) => {
-                entry.action = Action::Execute(command, effect);
-                entry.input = input;
-            }
+        if never_started && let Err(error) = &result {
+            entry.action = match LostStep::from_command(&command, entry.text(), error) {
+                Some(step) => Action::Spoil(step),
+                None => Action::Nothing,
+            };
+            entry.answer = self.kept(&result);
+        } else if let Command::Bulk(BulkCommand::Dump { options, .. }) = command {
+            // A replay repeats the reads of a `dump`, but must not write its file again.
+            entry.action = Action::ReadAll(options);
+            entry.answer = self.kept(&result);
+        } else {
+            entry.action = Action::Execute(command, effect);
+            entry.input = input;
         }
         self.push(entry);
+
         self.store_setting(&result);
         self.explain_restored_nodes(&result);
         result
@@ -242,14 +251,16 @@ impl Simulation {
 
     /// Adds a note if a command fails because an earlier session has added or removed its node.
     fn explain_restored_nodes(&mut self, result: &CommandResult) {
-        let Some(directory) = self.directory.as_ref().filter(|directory| !directory.is_new())
-        else {
+        let Some(directory) = &self.directory else { return };
+        if directory.is_new() {
             return;
-        };
+        }
+        let Err(error) = result else { return };
+
         let was_restored = |name: &str| {
             self.recovered.iter().any(|member| member.label.eq_ignore_ascii_case(name))
         };
-        let is_surprising = match result.as_ref().err().and_then(CommandError::cluster_error) {
+        let is_surprising = match error.cluster_error() {
             Some(Error::NodeExists { label }) => was_restored(label),
             Some(Error::UnknownNode { label, .. }) => !was_restored(label),
             _ => false,
@@ -270,10 +281,11 @@ impl Simulation {
         result: Option<&CommandResult>,
     ) {
         let answer = result.and_then(|result| self.kept(result));
-        self.add(Entry {
-            answer,
-            ..Entry::new(typed, step.map_or(Action::Nothing, Action::Spoil))
-        });
+        let action = match step {
+            Some(step) => Action::Spoil(step),
+            None => Action::Nothing,
+        };
+        self.add(Entry { answer, ..Entry::new(typed, action) });
     }
 
     /// Adds narration, such as a paragraph or a question, to the recording.
@@ -290,19 +302,14 @@ impl Simulation {
 
     /// Advances virtual time. All calls up to the next command count as one `advance`.
     pub fn run_time(&mut self, duration: Duration) {
-        let mut entry = self.running.take().unwrap_or_else(|| {
-            self.discard_undone();
-            let mut entry = Entry {
-                answer: Some(Rc::default()),
-                ..Entry::new(Typed::default(), Action::Nothing)
-            };
-            entry.outcome.impact = Impact::Change;
-            self.player.begin(&mut entry, false);
-            entry
-        });
+        let mut entry = match self.running.take() {
+            Some(entry) => entry,
+            None => self.begin_advance(),
+        };
         let cluster = &mut self.player.cluster;
         cluster.advance_part(cluster.now() + duration);
 
+        // The entry stands for all calls so far.
         let duration = cluster.now().since(entry.outcome.began);
         entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
         entry.action =
@@ -315,6 +322,16 @@ impl Simulation {
             self.stop_time();
             self.player.report(ended);
         }
+    }
+
+    /// Starts the entry that [`Simulation::run_time`] extends.
+    fn begin_advance(&mut self) -> Entry {
+        self.discard_undone();
+        let mut entry =
+            Entry { answer: Some(Rc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
+        entry.outcome.impact = Impact::Change;
+        self.player.begin(&mut entry, false);
+        entry
     }
 
     /// Ends the `advance` of [`Simulation::run_time`], if there is one.
@@ -345,18 +362,11 @@ impl Simulation {
     /// Returns the session in every form. Without a live recording, this replays it on a scratch
     /// cluster.
     pub fn export(&mut self, progress: &mut dyn Progress) -> Result<SessionExport, CommandError> {
-        let is_recording = self.cluster().inspect().is_recording();
-        let scratch =
-            (!is_recording).then(|| self.record(progress)).transpose().map_err(|error| {
-                let error = match error {
-                    ReplayError::Impossible { why, .. } => ReplayError::impossible(
-                        why,
-                        "start kvsim with `--save FILE`, which records the session as it runs",
-                    ),
-                    other => other,
-                };
-                error.trying_to("save the session")
-            })?;
+        let scratch = if self.cluster().inspect().is_recording() {
+            None
+        } else {
+            Some(self.record(progress).map_err(cannot_save)?)
+        };
 
         let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
         let recording = cluster.inspect().recording(&self.title);
@@ -372,9 +382,11 @@ impl Simulation {
 
     /// Fsyncs the data directory, if there is one.
     pub fn sync(&mut self) -> Result<(), Error> {
-        let is_usable =
-            self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
-        if is_usable { self.player.cluster.session().sync_host() } else { Ok(()) }
+        let Some(directory) = &self.directory else { return Ok(()) };
+        if directory.check_usable().is_err() {
+            return Ok(());
+        }
+        self.player.cluster.session().sync_host()
     }
 
     /// Applies the sync policy to the directory's timer, and returns the error of a background
@@ -442,6 +454,7 @@ impl Simulation {
             None => build(Backing::Memory),
         };
         self.player = built.map_err(|error| error.trying_to("reset"))?;
+
         self.journal = Journal::default();
         self.start = self.fresh.clone();
         self.recovered.clear();
@@ -459,28 +472,18 @@ impl Simulation {
     ) -> Result<(), ReplayError> {
         let records = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
+        let interrupt = &self.interrupt;
         self.player = match &mut self.directory {
-            None => replay(
-                config,
-                options,
-                Backing::Memory,
-                records,
-                &mut past,
-                &self.interrupt,
-                progress,
-            )?,
+            None => {
+                replay(config, options, Backing::Memory, records, &mut past, interrupt, progress)?
+            }
             Some(directory) => {
                 let disk = Arc::clone(&directory.disk);
-                directory.rebuild(&self.player.cluster.members(), &self.interrupt, |backing| {
-                    let player = replay(
-                        config,
-                        options,
-                        backing,
-                        records,
-                        &mut past,
-                        &self.interrupt,
-                        progress,
-                    )?;
+                directory.rebuild(&self.player.cluster.members(), interrupt, |backing| {
+                    let player =
+                        replay(config, options, backing, records, &mut past, interrupt, progress)?;
+
+                    // A replay changes the settings of the cluster, but does not store them.
                     for entry in &past {
                         if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) =
                             entry.action
@@ -543,6 +546,7 @@ impl Simulation {
         if entry.outcome.impact == Impact::Change {
             self.discard_undone();
         }
+
         let was_full = self.journal.is_full();
         self.journal.push(entry);
         if self.journal.is_full() && !was_full {
@@ -564,6 +568,18 @@ impl Simulation {
     fn note(&mut self, text: String) {
         self.player.reports.push(Report::Note(text));
     }
+}
+
+/// Converts the error of a replay for `save`, and suggests the way to save that needs no replay.
+fn cannot_save(error: ReplayError) -> CommandError {
+    let error = match error {
+        ReplayError::Impossible { why, .. } => ReplayError::impossible(
+            why,
+            "start kvsim with `--save FILE`, which records the session as it runs",
+        ),
+        other => other,
+    };
+    error.trying_to("save the session")
 }
 
 /// The two ways to leave a restored cluster behind.

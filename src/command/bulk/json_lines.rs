@@ -19,7 +19,11 @@ pub struct JsonReader {
 
 impl JsonReader {
     pub fn new(input: Input, FileLayout { key, value, .. }: &FileLayout) -> JsonReader {
-        let value = value.clone().or_else(|| key.is_none().then(|| "value".to_owned()));
+        let value = match (key, value) {
+            (None, None) => Some("value".to_owned()),
+            // With only `--key`, the whole line is the value.
+            _ => value.clone(),
+        };
         JsonReader { input, key: key.clone().unwrap_or_else(|| "key".to_owned()), value }
     }
 

@@ -192,9 +192,10 @@ pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     }
 
     // A real engine may have a longer TTL than `load` takes.
-    let field =
-        |ttl: Duration| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
-    let ttl = ttl.map(field).unwrap_or_default();
+    let ttl = match ttl {
+        Some(ttl) => TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION)),
+        None => String::new(),
+    };
     format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }
 

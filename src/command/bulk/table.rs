@@ -68,7 +68,10 @@ impl TableReader {
         let has_row = self.rows.read_byte_record(&mut row).unwrap_or(false);
         let feed = self.rows.get_mut();
         if !has_row {
-            return feed.problem.take().map_or(Ok(None), Err);
+            return match feed.problem.take() {
+                Some(problem) => Err(problem),
+                None => Ok(None),
+            };
         }
         let (line, written) = feed.row.take().unwrap_or_default();
         let row = StringRecord::from_byte_record(row)
@@ -159,13 +162,16 @@ impl Columns {
                 (problem, "give the name or the number of a column (the first is 1)")
             })
         };
-        let key = layout.key.as_ref().map_or(Ok(0), find)?;
-        let value = layout
-            .value
-            .as_ref()
-            .map(find)
-            .transpose()?
-            .or_else(|| (names.len() == 2).then(|| 1 - key));
+        let key = match &layout.key {
+            Some(name) => find(name)?,
+            None => 0,
+        };
+        let value = match &layout.value {
+            Some(name) => Some(find(name)?),
+            // Of two columns, the one that is not the key holds the value.
+            None if names.len() == 2 => Some(1 - key),
+            None => None,
+        };
         if value.is_none() && names.iter().collect::<BTreeSet<_>>().len() < names.len() {
             let remedy = "rename one of them, or add `--value COLUMN` or `--no-header`";
             return Err((
@@ -173,7 +179,9 @@ impl Columns {
                 remedy,
             ));
         }
-        Ok(Columns { names, header_line: (!layout.no_header).then_some(line), key, value })
+
+        let header_line = if layout.no_header { None } else { Some(line) };
+        Ok(Columns { names, header_line, key, value })
     }
 }
 

@@ -47,11 +47,8 @@ fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
 fn assert_refused(content: &[u8], problem: &str) {
     let (cluster, result) = loaded(content);
     let error = result.unwrap_err().to_string();
-    assert!(
-        error.contains(problem) && cluster.inspect().count() == 0,
-        "{}: {error}",
-        content.escape_ascii()
-    );
+    assert!(error.contains(problem), "{}: {error}", content.escape_ascii());
+    assert_eq!(cluster.inspect().count(), 0, "{}: {error}", content.escape_ascii());
 }
 
 /// Returns bytes that are rich in those which mean something in a file.
@@ -249,7 +246,8 @@ fn header_counts_as_a_line_but_not_a_key() {
     for bad in ["no tab\n", "\tno key\n"] {
         let (_, result) = loaded(&[EXACT, b"a\t1\n", bad.as_bytes()].concat());
         let error = result.unwrap_err().to_string();
-        assert!(error.contains("line 3 ") && error.contains("1 key was loaded"), "{error}");
+        assert!(error.contains("line 3 "), "{error}");
+        assert!(error.contains("1 key was loaded"), "{error}");
     }
 }
 
@@ -276,7 +274,8 @@ fn bad_row_is_reported_with_its_line() {
         let (cluster, result) =
             loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
         let error = result.unwrap_err().to_string();
-        assert!(error.contains(problem) && error.contains("1 key was loaded"), "{error}");
+        assert!(error.contains(problem), "{error}");
+        assert!(error.contains("1 key was loaded"), "{error}");
         assert_eq!(cluster.inspect().count(), 1, "{error}");
     }
 }
@@ -382,7 +381,8 @@ fn dump_refuses_a_misleading_extension() {
     for (name, hint) in [("a.json", ".jsonl"), ("a.XLSX", ".csv"), ("a.csv.gz", ".tsv")] {
         let path = directory.path().join(name);
         let error = dump(&mut cluster(), &path, None, &options, &mut |_| {}).unwrap_err();
-        assert!(error.to_string().contains(hint) && !path.exists(), "{error}");
+        assert!(error.to_string().contains(hint), "{error}");
+        assert!(!path.exists(), "{error}");
         // `--as` overrides the extension.
         dump(&mut cluster(), &path, Some(FileFormat::JsonLines), &options, &mut |_| {}).unwrap();
     }

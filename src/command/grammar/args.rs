@@ -75,7 +75,11 @@ impl Args {
     /// value (`put a -5`).
     fn find_flag(&self, word: &[u8]) -> Result<Option<&'static Flag>, UsageError> {
         let is_long = word.starts_with(b"--");
-        let name = word.split(|byte| is_long && *byte == b'=').next().unwrap_or_default();
+        let name = match word.iter().position(|byte| *byte == b'=') {
+            Some(end) if is_long => &word[..end],
+            _ => word,
+        };
+        // A name that is not UTF-8 matches no flag.
         let name = str::from_utf8(name).unwrap_or_default();
         let flag = self.spec.flag(&name.to_ascii_lowercase());
         if flag.is_some() || !is_long {
@@ -107,9 +111,11 @@ impl Args {
             None if inline.is_some() => return Err(self.bad_flag(flag.name, "takes no value")),
             None => Vec::new(),
             Some(value) => {
-                let bytes =
-                    inline.map(<[u8]>::to_vec).or_else(|| rest.next().map(|word| word.bytes));
-                let Some(bytes) = bytes else {
+                let bytes = if let Some(inline) = inline {
+                    inline.to_vec()
+                } else if let Some(word) = rest.next() {
+                    word.bytes
+                } else {
                     return Err(self.bad_flag(flag.name, "needs a value"));
                 };
                 self.check(bytes, value.kind)?
@@ -130,14 +136,14 @@ impl Args {
             _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
+
         let named = kind.files(&text);
         // Only keys and values can be piped.
         if named.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
             let expected = "a file name (only `load` and `dump` take `-`)";
-            let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument {
-                command,
-                usage,
+                command: self.spec.name,
+                usage: self.spec.usage(),
                 typed: "-".to_owned(),
                 expected,
             });
@@ -223,22 +229,21 @@ impl Args {
 
     /// Returns the condition of `--if`, `--if-absent` or `--if-version`.
     pub(super) fn condition(&self) -> Result<Option<Condition>, UsageError> {
-        let given = [
-            ("--if", self.flag_bytes("--if").map(|old| Condition::Value(old.into()))),
-            ("--if-absent", self.has("--if-absent").then_some(Condition::Absent)),
-            (
-                "--if-version",
-                self.flag("--if-version", |text| text.parse().ok()).map(Condition::Version),
-            ),
-        ];
-        let mut conditions =
-            given.into_iter().filter_map(|(flag, condition)| Some((flag, condition?)));
-        match (conditions.next(), conditions.next()) {
-            (_, Some((second, _))) => {
-                Err(self.bad_flag(second, "cannot be used with another condition"))
-            }
-            (first, None) => Ok(first.map(|(_, condition)| condition)),
+        let mut given = Vec::new();
+        if let Some(old) = self.flag_bytes("--if") {
+            given.push(("--if", Condition::Value(old.into())));
         }
+        if self.has("--if-absent") {
+            given.push(("--if-absent", Condition::Absent));
+        }
+        if let Some(version) = self.flag("--if-version", |text| text.parse().ok()) {
+            given.push(("--if-version", Condition::Version(version)));
+        }
+
+        if let Some((second, _)) = given.get(1) {
+            return Err(self.bad_flag(second, "cannot be used with another condition"));
+        }
+        Ok(given.pop().map(|(_, condition)| condition))
     }
 
     /// Returns the command that writes `value` to `key`, or deletes the key, under the condition

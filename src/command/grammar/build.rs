@@ -131,8 +131,10 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
         return Err(args.bad_flag("--every", "needs `--for` with this workload"));
     }
 
-    let usual =
-        ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::from_ycsb(load, ycsb));
+    let usual = match ycsb {
+        Some(ycsb) => ClientsOptions::from_ycsb(load, ycsb),
+        None => ClientsOptions::new(load),
+    };
     let size =
         |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     Ok(Command::Time(TimeCommand::Clients(ClientsOptions {

@@ -17,11 +17,8 @@ fn optional_and_repeated_arguments_are_unambiguous() {
     for spec in SPECS {
         let optional: Vec<bool> = spec.arguments.iter().map(|argument| argument.optional).collect();
         assert!(optional.is_sorted(), "{}", spec.name);
-        assert!(
-            spec.repeats <= optional.len() && (spec.repeats <= 1 || !optional.contains(&true)),
-            "{}",
-            spec.name
-        );
+        assert!(spec.repeats <= optional.len(), "{}", spec.name);
+        assert!(spec.repeats <= 1 || !optional.contains(&true), "{}", spec.name);
     }
 }
 

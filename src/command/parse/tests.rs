@@ -30,7 +30,8 @@ fn flags_parse_in_any_position() {
     ] {
         assert_eq!(shown(line), plain, "{line}");
     }
-    assert!(plain.contains("ttl: Some(5s)") && plain.contains("level: Some(One)"));
+    assert!(plain.contains("ttl: Some(5s)"));
+    assert!(plain.contains("level: Some(One)"));
 }
 
 #[test]
@@ -201,6 +202,7 @@ fn suggested_line_parses() {
         let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else {
             panic!("{typed}")
         };
-        assert!(meant == expected && parsed(&meant).is_ok(), "{typed}: {meant}");
+        assert_eq!(meant, expected, "{typed}: {meant}");
+        assert!(parsed(&meant).is_ok(), "{typed}: {meant}");
     }
 }

@@ -29,7 +29,10 @@ pub(super) fn explained(
     let Explanation { placement, coordinator, messages, .. } = trace;
     let replicas = &placement.replicas;
 
-    let value = put.map_or(String::new(), |value| format!(" = {}", escape::abbreviated(value)));
+    let value = match put {
+        Some(value) => format!(" = {}", escape::abbreviated(value)),
+        None => String::new(),
+    };
     out.lead(&format!("{} {}{value}", operation.name().to_uppercase(), escape::word(key)));
     if operation == OperationKind::Transaction {
         return explained_commit(out, trace, failure, verbose);
@@ -122,25 +125,26 @@ fn explained_commit(
 
 /// Lists the phases of a transaction. A message counts for the phase in which it was sent.
 fn phases(out: &mut TextWriter, trace: &Explanation) {
-    let ends = trace
-        .phases
-        .iter()
-        .skip(1)
-        .map(|next| next.started)
-        .chain([trace.started + trace.took + Duration::from_micros(1)]);
-    let rows =
-        trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
-            let is_in_phase = |message: &&TracedMessage| {
-                message.from != message.to && (*started..end).contains(&message.sent)
-            };
-            let messages = trace.messages.iter().filter(is_in_phase).count();
-            [
-                phase.name().to_owned(),
-                round_trips.to_string(),
-                timespan(end.since(*started)),
-                messages.to_string(),
-            ]
-        });
+    let mut rows = Vec::new();
+    for (index, TracedPhase { phase, started, round_trips }) in trace.phases.iter().enumerate() {
+        let end = match trace.phases.get(index + 1) {
+            Some(next) => next.started,
+            // The last phase includes the moment of the response.
+            None => trace.started + trace.took + Duration::from_micros(1),
+        };
+        let messages = trace
+            .messages
+            .iter()
+            .filter(|message| message.from != message.to && (*started..end).contains(&message.sent))
+            .count();
+        rows.push([
+            phase.name().to_owned(),
+            round_trips.to_string(),
+            timespan(end.since(*started)),
+            messages.to_string(),
+        ]);
+    }
+
     // The full titles need 49 columns.
     let titles = if out.style.width < 49 { ["trips", "sent"] } else { ["round trips", "messages"] };
     out.table(["phase", titles[0], "time", titles[1]], 1, rows);
@@ -161,8 +165,9 @@ pub fn diagram(
     let fits = TIME_WIDTH + nodes.len() * column + NOTE_WIDTH <= width;
     if fits {
         // A long name is cut one short of its column, so that two long names do not touch.
-        let names = nodes.iter().map(|node| format!("{node:^column$.*}", column - 1));
-        out.row(format!("{:TIME_WIDTH$}{}", "", names.into_iter().collect::<String>()).trim_end());
+        let names: String =
+            nodes.iter().map(|node| format!("{node:^column$.*}", column - 1)).collect();
+        out.row(format!("{:TIME_WIDTH$}{names}", "").trim_end());
     }
 
     let ordered = TracedMessage::in_order(messages);
@@ -172,14 +177,11 @@ pub fn diagram(
             continue;
         }
         let mut note = note(message, started);
-        let retries =
-            || ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later));
-        if let Some((last, _)) = retries().next_back() {
-            note += &format!(
-                ", and {} more times until {}",
-                retries().count(),
-                timespan(last.since(started))
-            );
+        let retries: Vec<_> =
+            ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later)).collect();
+        if let Some((last, _)) = retries.last() {
+            let until = timespan(last.since(started));
+            note += &format!(", and {} more times until {until}", retries.len());
         }
 
         let time = timespan(at.since(started));
@@ -323,7 +325,11 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnosti
                 counted(round_trips, "round trip")
             ));
         }
-        Err(_) => failure.into_iter().for_each(|error| out.failure(error)),
+        Err(_) => {
+            if let Some(error) = failure {
+                out.failure(error);
+            }
+        }
     }
 }
 

@@ -68,18 +68,25 @@ impl Column {
     pub(crate) fn all(table: &FigureTable) -> Vec<Column> {
         // All rows have the same columns, so the first row supplies the headings.
         let Some(first_row) = table.rows.first() else { return Vec::new() };
-        let shown = first_row.iter().enumerate().filter(|(_, cell)| !cell.heading.is_empty());
-        let column = |(nth, first): (usize, &Figure)| {
-            let cells = || table.rows.iter().map(|row| row.get(nth));
-            Column {
-                heading: first.heading,
-                has_words: cells().flatten().any(|cell| cell.value.is_string()),
-                cells: cells()
-                    .map(|cell| escape::escaped(cell.map_or("", |cell| &cell.text).as_bytes()))
-                    .collect(),
+
+        let mut columns = Vec::new();
+        for (index, first) in first_row.iter().enumerate() {
+            if first.heading.is_empty() {
+                continue;
             }
-        };
-        shown.map(column).collect()
+            let mut column = Column { heading: first.heading, has_words: false, cells: Vec::new() };
+            for row in &table.rows {
+                match row.get(index) {
+                    Some(cell) => {
+                        column.has_words |= cell.value.is_string();
+                        column.cells.push(escape::escaped(cell.text.as_bytes()));
+                    }
+                    None => column.cells.push(String::new()),
+                }
+            }
+            columns.push(column);
+        }
+        columns
     }
 
     /// Returns the width if words wrap at `limit`. A heading and a single word never wrap.
@@ -103,14 +110,12 @@ fn parts(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
     let Some((key, others)) = columns.split_first() else { return Vec::new() };
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
-        match parts.last_mut() {
-            Some(part)
-                if table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH)
-                    <= width =>
-            {
-                part.push(column);
-            }
-            _ => parts.push(vec![key, column]),
+        if let Some(part) = parts.last_mut()
+            && table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH) <= width
+        {
+            part.push(column);
+        } else {
+            parts.push(vec![key, column]);
         }
     }
     parts
@@ -125,16 +130,6 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
     let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
     let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
 
-    let mut draw_row = |style: Style, cells: Vec<Vec<String>>| {
-        for line in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
-            let padded = cells.iter().zip(columns).zip(&widths).map(|((lines, column), width)| {
-                let side = if column.has_words { Alignment::Left } else { Alignment::Right };
-                pad_str(lines.get(line).map_or("", String::as_str), *width, side, None)
-            });
-            out.spans([(style, padded.collect::<Vec<_>>().join(GAP).trim_end().to_owned())]);
-        }
-    };
-
     // All headings end on the same line.
     let height = columns.iter().map(|column| column.heading.lines().count()).max().unwrap_or(0);
     let headings = columns.iter().map(|Column { heading, .. }| {
@@ -143,10 +138,34 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
             .map(str::to_owned)
             .collect()
     });
-    draw_row(Style::new().dimmed(), headings.collect());
+    let headings: Vec<Vec<String>> = headings.collect();
+    draw_row(out, columns, &widths, Style::new().dimmed(), &headings);
 
-    for row in 0..columns.first().map_or(0, |column| column.cells.len()) {
-        draw_row(Style::new(), columns.iter().map(|column| column.lines(row, limit)).collect());
+    let rows = columns.first().map_or(0, |column| column.cells.len());
+    for row in 0..rows {
+        let cells: Vec<_> = columns.iter().map(|column| column.lines(row, limit)).collect();
+        draw_row(out, columns, &widths, Style::new(), &cells);
+    }
+}
+
+/// Draws one row of a table. Each of the `cells` is a list of lines, and the longest list decides
+/// the height of the row.
+fn draw_row(
+    out: &mut TextWriter,
+    columns: &[&Column],
+    widths: &[usize],
+    style: Style,
+    cells: &[Vec<String>],
+) {
+    let height = cells.iter().map(Vec::len).max().unwrap_or(0);
+    for line in 0..height {
+        let mut padded = Vec::new();
+        for (index, column) in columns.iter().enumerate() {
+            let text = cells[index].get(line).map_or("", String::as_str);
+            let side = if column.has_words { Alignment::Left } else { Alignment::Right };
+            padded.push(pad_str(text, widths[index], side, None));
+        }
+        out.spans([(style, padded.join(GAP).trim_end().to_owned())]);
     }
 }
 

@@ -99,15 +99,17 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
         // A member always says that it is up, so its own view counts only if nobody else can be
         // asked.
-        let others = || views.iter().filter(|view| view.as_seen_by != view.id);
-        let votes = |state: MemberState| others().filter(|view| view.state == state).count();
+        let others: Vec<_> = views.iter().filter(|view| view.as_seen_by != view.id).collect();
+        let votes = |state: MemberState| others.iter().filter(|view| view.state == state).count();
         // A tie between views goes to the worse state.
-        let common = others()
+        let common = others
+            .iter()
+            .copied()
             .max_by_key(|view| (votes(view.state), view.state, view.epoch))
             .unwrap_or(&views[0]);
 
         // A state needs more than half of the other nodes' views.
-        let is_disputed = votes(common.state) * 2 <= others().count() && others().count() > 0;
+        let is_disputed = !others.is_empty() && votes(common.state) * 2 <= others.len();
         let summary = MemberViewReport {
             phi: views
                 .iter()

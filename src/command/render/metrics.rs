@@ -119,16 +119,16 @@ fn queue_fates(counts: &QueueCounts) -> String {
         (counts.shed, "shed"),
         (counts.lost_by_kill, "lost with their node"),
     ];
-    let drops = drops
+    let drops: String = drops
         .iter()
         .filter(|(count, _)| *count > 0)
-        .map(|(count, fate)| format!("{} {fate}, ", grouped(*count)));
+        .map(|(count, fate)| format!("{} {fate}, ", grouped(*count)))
+        .collect();
     let served = grouped(counts.served);
     let waiting = grouped(counts.queued);
     format!(
-        "Queues: {}, {served} served, {}{waiting} waiting",
-        counted(counts.arrived, "request"),
-        drops.into_iter().collect::<String>()
+        "Queues: {}, {served} served, {drops}{waiting} waiting",
+        counted(counts.arrived, "request")
     )
 }
 

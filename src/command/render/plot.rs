@@ -48,7 +48,12 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
 
     for (row, cells) in canvas.cells.chunks(columns).enumerate() {
         let tick = layout.y_ticks.iter().find(|(place, _)| nearest(1.0 - place, rows) == row);
-        let (label, axis) = tick.map_or(("", '│'), |(_, label)| (label, '┤'));
+        let (label, axis) = match tick {
+            Some((_, label)) => (label.as_str(), '┤'),
+            None => ("", '│'),
+        };
+
+        // Drop trailing spaces, and write each run of one style as one span.
         let end = cells.iter().rposition(|cell| cell.0 != ' ').map_or(0, |last| last + 1);
         let runs = cells[..end]
             .chunk_by(|a, b| a.1 == b.1)
@@ -81,9 +86,8 @@ fn draw_x_axis(
     }
 
     let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
-    for line in
-        [format!("{:margin$} └{}", "", axis.into_iter().collect::<String>()), labels, x_label]
-    {
+    let axis: String = axis.into_iter().collect();
+    for line in [format!("{:margin$} └{axis}", ""), labels, x_label] {
         out.spans([(DIM, line)]);
     }
 }
@@ -93,12 +97,15 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
     let entries: Vec<_> = names.iter().zip(PENS).collect();
     let room = widest(&names) + 3;
     for line in entries.chunks((width + 3) / (room + 3)) {
-        out.spans(line.iter().enumerate().flat_map(|(nth, (name, (letter, color)))| {
+        let mut spans = Vec::new();
+        for (nth, (name, (letter, color))) in line.iter().enumerate() {
             // The last entry is not padded, so that the line does not end in spaces.
-            let name =
-                pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
-            [(color.on_default().bold(), letter.to_string()), (Style::new(), format!(": {name}"))]
-        }));
+            let is_last = nth + 1 == line.len();
+            let name = pad_str(name, if is_last { 0 } else { room }, Alignment::Left, None);
+            spans.push((color.on_default().bold(), letter.to_string()));
+            spans.push((Style::new(), format!(": {name}")));
+        }
+        out.spans(spans);
     }
 }
 

@@ -37,17 +37,13 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let label = widest(&labels);
     let widths: Vec<_> = numbers.iter().map(widest).collect();
     for (row, bar) in bars.iter().enumerate() {
-        let cells =
-            numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
-        out.row(
-            format!(
-                "{:label$}  {bar:room$}{}  {}",
-                labels[row],
-                cells.into_iter().collect::<String>(),
-                states[row]
-            )
-            .trim_end(),
-        );
+        let cells: String = numbers
+            .iter()
+            .zip(&widths)
+            .map(|(cells, width)| format!("  {:>width$}", cells[row]))
+            .collect();
+        let line = format!("{:label$}  {bar:room$}{cells}  {}", labels[row], states[row]);
+        out.row(line.trim_end());
     }
     out.dim(&format!("{PRIMARY} primary copies   {OTHER} other copies"));
     if let Some(counts) = stats.availability

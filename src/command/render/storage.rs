@@ -40,10 +40,13 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     ));
 
     let row = |(record, is_obsolete): &(LogRecord, bool)| {
-        let durability = Some(durability(progress, record.sequence()))
-            .filter(|_| record.sequence() > progress.synced);
-        let remarks: Vec<_> =
-            is_obsolete.then_some("obsolete").into_iter().chain(durability).collect();
+        let mut remarks = Vec::new();
+        if *is_obsolete {
+            remarks.push("obsolete");
+        }
+        if record.sequence() > progress.synced {
+            remarks.push(durability(progress, record.sequence()));
+        }
         record_row(record, remarks.join(", "))
     };
     list(out, report.tail.iter().map(row).collect());

@@ -53,12 +53,9 @@ fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
     let headline = format!("{store}: {up} of {} up", plural(nodes.len(), "node"));
     let remark = "The address of an unproven node may lead to another server from here, so kvsim \
                   sends it no keys.";
-    let remarks =
-        nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
-    Findings {
-        remarks: remarks.into_iter().collect(),
-        ..table(headline, nodes.iter().map(row).collect())
-    }
+    let has_unproven = nodes.iter().any(|node| node.state == NodeState::Unproven);
+    let remarks = if has_unproven { vec![remark.to_owned()] } else { Vec::new() };
+    Findings { remarks, ..table(headline, nodes.iter().map(row).collect()) }
 }
 
 fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
@@ -74,7 +71,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     };
 
     let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
-    let copies = (!told.is_empty()).then(|| told.iter().sum::<u64>());
+    let copies = if told.is_empty() { None } else { Some(told.iter().sum::<u64>()) };
     let headline = match copies {
         Some(copies) => format!("{} on {}.", counted(copies, "copy"), plural(told.len(), "node")),
         None => "No node reported its number of copies.".to_owned(),

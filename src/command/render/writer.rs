@@ -172,15 +172,12 @@ impl TextWriter {
 
         for row in &rows {
             // `zip` leaves out the columns whose widths were removed.
-            let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
-                pad_str(
-                    cell,
-                    *width,
-                    if column < labels { Alignment::Left } else { Alignment::Right },
-                    None,
-                )
-            });
-            self.row(cells.into_iter().collect::<Vec<_>>().join("  ").trim_end());
+            let mut cells = Vec::with_capacity(widths.len());
+            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
+                let side = if column < labels { Alignment::Left } else { Alignment::Right };
+                cells.push(pad_str(cell, *width, side, None));
+            }
+            self.row(cells.join("  ").trim_end());
         }
         if widths.len() < N {
             self.dim(&format!("A wider window also shows: {}", header[widths.len()..].join(", ")));

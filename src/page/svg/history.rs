@@ -47,10 +47,10 @@ fn circumstances(operation: &RecordedOp) -> String {
     if matches!(operation.action, Action::Initial(_)) {
         return "before the first request".to_owned();
     }
-    let node = operation
-        .node
-        .as_ref()
-        .map_or(String::new(), |node| format!(" to {}", short(node.as_bytes(), 21)));
+    let node = match &operation.node {
+        Some(node) => format!(" to {}", short(node.as_bytes(), 21)),
+        None => String::new(),
+    };
     format!("client {}{node} at {} s", operation.client, precise_clock(operation.start.time))
 }
 

@@ -85,12 +85,8 @@ impl Sheet {
             self.band((x(*from), x(*to)), bottom, label);
         }
         for (place, label) in &layout.y_ticks {
-            self.stroke(
-                &[(left, y(*place)), (right, y(*place))],
-                if *place == 0.0 { AXIS } else { GRID },
-                1.0,
-                SOLID,
-            );
+            let color = if *place == 0.0 { AXIS } else { GRID };
+            self.stroke(&[(left, y(*place)), (right, y(*place))], color, 1.0, SOLID);
             self.body.text((left - GAP, y(*place)), "end dim", label);
         }
         for (place, label) in &layout.x_ticks {
@@ -142,8 +138,8 @@ impl Sheet {
     }
 
     fn stroke(&mut self, points: &[Point], color: &str, width: f64, dashes: &str) {
-        let points =
-            points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect::<Vec<_>>().join(" ");
+        let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
+        let points = points.join(" ");
         let pen =
             format!(r#"stroke="{color}" stroke-width="{width:.1}" stroke-dasharray="{dashes}""#);
         self.body.add(&format!(r#"<polyline points="{points}" fill="none" {pen}/>"#));

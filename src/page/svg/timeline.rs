@@ -27,6 +27,7 @@ pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotI
     for violation in violations {
         sheet.proof(violation, &axis);
     }
+
     let lanes = lanes(history, &axis);
     let most_done = lanes.iter().flat_map(|lane| lane.done).max().unwrap_or(0);
     for lane in &lanes {
@@ -54,9 +55,11 @@ pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotI
 /// Maps moments to x-coordinates by time.
 struct TimeAxis {
     /// The first and the last moment, in microseconds.
-    ends: (u64, u64),
+    first: u64,
+    last: u64,
     /// Their x-coordinates.
-    edges: (f64, f64),
+    left: f64,
+    right: f64,
     ticks: Vec<(f64, String)>,
     label: String,
 }
@@ -80,28 +83,34 @@ impl TimeAxis {
             0 => "seconds".to_owned(),
             _ => format!("seconds after {} s", grouped(seconds_before)),
         };
+
         let shown = |time: u64| (time - seconds_before * second) as f64 / second as f64;
+        // Lay the history out as one band of a plot, to get round numbers for the ticks.
         let whole = [(shown(first), shown(last), String::new())];
         let layout = PlotLayout::new(Scale::Linear, &[], &whole, 8);
         let x = |place: f64| LEFT + place * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
         let ticks =
             layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
-        Some(TimeAxis { ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
+        Some(TimeAxis { first, last, left: x(*left), right: x(*right), ticks, label })
     }
 
     /// Returns a moment's x-coordinate. Initial values go at the start.
     fn x(&self, moment: Moment) -> f64 {
-        let (first, last) = self.ends;
-        let share = moment.time.0.saturating_sub(first) as f64 / (last - first) as f64;
-        self.edges.0 + share * (self.edges.1 - self.edges.0)
+        let share =
+            moment.time.0.saturating_sub(self.first) as f64 / (self.last - self.first) as f64;
+        self.left + share * (self.right - self.left)
     }
 
     /// Returns the faults' horizontal spans, sorted, with overlapping ones merged.
     fn spans<'a>(&self, faults: impl IntoIterator<Item = &'a HistoryFault>) -> Vec<(f64, f64)> {
         let edges = |fault: &HistoryFault| {
             let from = self.x(fault.from);
-            (from, fault.to.map_or(self.edges.1, |to| self.x(to)).max(from + MIN_WIDTH))
+            let to = match fault.to {
+                Some(to) => self.x(to),
+                None => self.right,
+            };
+            (from, to.max(from + MIN_WIDTH))
         };
         let mut spans: Vec<(f64, f64)> = faults.into_iter().map(edges).collect();
         spans.sort_by(|one, other| one.0.total_cmp(&other.0));
@@ -157,20 +166,20 @@ fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
             Some(_) => (usize::MAX - 1, "other nodes"),
             None => (usize::MAX, "no node"),
         };
-        let none = [0; COLUMNS];
-        let new = || Lane {
+        let lane = lanes.entry(key).or_insert_with(|| Lane {
             name: short(key.1.as_bytes(), 30),
-            done: none,
-            failed: none,
-            indeterminate: none,
-        };
-        let lane = lanes.entry(key).or_insert_with(new);
+            done: [0; COLUMNS],
+            failed: [0; COLUMNS],
+            indeterminate: [0; COLUMNS],
+        });
+
         let counts = match operation.outcome {
             OpStatus::Ok => &mut lane.done,
             OpStatus::Failed => &mut lane.failed,
             OpStatus::Indeterminate => &mut lane.indeterminate,
         };
-        counts[(((axis.x(operation.start) - LEFT) / COLUMN_WIDTH) as usize).min(COLUMNS - 1)] += 1;
+        let column = ((axis.x(operation.start) - LEFT) / COLUMN_WIDTH) as usize;
+        counts[column.min(COLUMNS - 1)] += 1;
     }
     lanes.into_values().collect()
 }

@@ -97,7 +97,8 @@ fn recent_keys_are_capped() {
     (0..5_000).for_each(|_| used.push(b"hot"));
     let words = used.words();
     assert_eq!([&words[0], &words[1], &words[RECENT_KEYS - 1]], ["hot", "key4999", "key4801"]);
-    assert!(words.len() == RECENT_KEYS && used.0.len() <= 10 * RECENT_KEYS);
+    assert_eq!(words.len(), RECENT_KEYS);
+    assert!(used.0.len() <= 10 * RECENT_KEYS);
 }
 
 #[test]

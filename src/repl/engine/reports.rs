@@ -35,10 +35,10 @@ pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
 }
 
 fn levels(cluster: &mut EngineCluster) -> String {
-    cluster
-        .administration()
-        .map(|administration| administration.default_levels().to_string())
-        .unwrap_or_default()
+    match cluster.administration() {
+        Ok(administration) => administration.default_levels().to_string(),
+        Err(_) => String::new(),
+    }
 }
 
 pub fn removed_keys(count: u64, prefix: &str) -> String {
@@ -117,7 +117,11 @@ pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &Frequen
 pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)]) -> Response {
     let row = |(engine, version, verdict): &(&str, String, Verdict)| {
         let is_linearizable = verdict.is_linearizable();
-        let word = is_linearizable.map_or("undecided", |is| if is { "yes" } else { "no" });
+        let word = match is_linearizable {
+            Some(true) => "yes",
+            Some(false) => "no",
+            None => "undecided",
+        };
         vec![
             Figure::words("engine", "engine", engine),
             Figure::words("version", "version", version),

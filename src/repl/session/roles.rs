@@ -70,8 +70,8 @@ fn node(role: &str, session: &mut Session) -> Result<String, CommandError> {
         }),
         None if role == "@leader" => session.leader(),
         Some((kind @ ("@primary" | "@replica"), key)) => {
-            let node =
-                session.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
+            let index = if kind == "@primary" { 0 } else { 1 };
+            let node = session.replicas(key.as_bytes())?.into_iter().nth(index);
             node.ok_or_else(|| {
                 nobody(", because the key has too few replicas", "`where KEY` lists its replicas")
             })

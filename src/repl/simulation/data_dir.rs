@@ -40,10 +40,11 @@ impl DataDir {
     pub fn new(path: &Path, mut locked: LockedDir) -> Result<DataDir, StorageError> {
         let disk = Arc::new(TrackedDisk::new(locked.disk));
         locked.disk = Arc::clone(&disk) as Arc<dyn Disk>;
+        let timer = disk
+            .start_timer()
+            .map_err(|error| StorageError::creating(&escape::path(path), &error))?;
         Ok(DataDir {
-            _timer: disk
-                .start_timer()
-                .map_err(|error| StorageError::creating(&escape::path(path), &error))?,
+            _timer: timer,
             disk,
             path: path.to_owned(),
             locked,
@@ -70,7 +71,10 @@ impl DataDir {
     /// Fails after a rewrite that was neither committed nor rolled back. The next start might
     /// discard new writes.
     pub fn check_usable(&self) -> Result<(), CommandError> {
-        self.lost_by.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
+        match &self.lost_by {
+            Some(why) => Err(CommandError::UndoFailed { why: why.clone() }),
+            None => Ok(()),
+        }
     }
 
     /// Returns a copy of the snapshot in memory.
@@ -148,10 +152,12 @@ impl DataDir {
         if built.is_err()
             && let Err(error) = roll_back(&*disk).and_then(|()| disk.reopen(old_files))
         {
-            return Err(ReplayError::DirectoryLost(self.lost_by.insert(error.to_string()).clone()));
+            let why = error.to_string();
+            self.lost_by = Some(why.clone());
+            return Err(ReplayError::DirectoryLost(why));
         }
         // After a rollback, restore the earlier error state. After a commit, clear it.
-        disk.replace_error(old_error.filter(|_| built.is_err()));
+        disk.replace_error(if built.is_err() { old_error } else { None });
         built
     }
 
@@ -209,7 +215,11 @@ fn write_files(
     for (name, mut content) in files {
         rewrite::create_parent(disk, &name)?;
         let file = disk.create(&name)?;
-        while let length @ 1.. = content.read(&mut buffer)? {
+        loop {
+            let length = content.read(&mut buffer)?;
+            if length == 0 {
+                break;
+            }
             if interrupt.is_set() {
                 return Err(io::ErrorKind::Interrupted.into());
             }

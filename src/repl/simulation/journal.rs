@@ -212,9 +212,11 @@ pub fn missing_commands<'a>(
     others: impl IntoIterator<Item = &'a Entry>,
 ) -> Vec<String> {
     let others: BTreeSet<u64> = others.into_iter().map(|entry| entry.id).collect();
-    let is_missing =
-        |entry: &&Entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id);
-    entries.into_iter().filter(is_missing).map(|entry| entry.text().to_owned()).collect()
+    entries
+        .into_iter()
+        .filter(|entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id))
+        .map(|entry| entry.text().to_owned())
+        .collect()
 }
 
 impl Entry {
@@ -235,7 +237,8 @@ impl Entry {
     /// earlier.
     pub fn stopped_at(&self) -> Option<Time> {
         let Outcome { began, ended, .. } = self.outcome;
-        (self.stop == Some(Stop::After(ended.since(began)))).then_some(ended)
+        let is_stopped = self.stop == Some(Stop::After(ended.since(began)));
+        if is_stopped { Some(ended) } else { None }
     }
 
     pub fn vnodes(&self) -> Option<u16> {
@@ -243,10 +246,9 @@ impl Entry {
     }
 
     fn bytes(&self) -> usize {
+        let answer = self.answer.as_ref().map_or(0, |answer| answer.bytes());
         // Count the text twice, because the parsed command holds a copy.
-        ENTRY_BYTES
-            + 2 * self.text().len()
-            + self.answer.as_ref().map_or(0, |answer| answer.bytes())
+        ENTRY_BYTES + 2 * self.text().len() + answer
     }
 }
 

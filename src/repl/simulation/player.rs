@@ -61,7 +61,9 @@ impl Player {
         if let Action::Execute(command, effect) = entry.action.clone() {
             let input = entry.input.clone();
             let open_input = |_: &Path| inputs::reopen(input.clone());
-            return drop(self.play_command(entry, &command, effect, &open_input, progress));
+            // The entry's outcome keeps all that a replay needs of the result.
+            let _ = self.play_command(entry, &command, effect, &open_input, progress);
+            return;
         }
 
         self.begin(entry, true);
@@ -99,6 +101,8 @@ impl Player {
         let is_step =
             matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
         self.begin(entry, !is_step);
+
+        // The impact is found by comparing the state before and after the command.
         let hash = self.cluster.inspect().event_hash();
         let changes = self.cluster.transactions().changes();
         let was_spoiled = self.cluster.transactions().failed_step().is_some();
@@ -107,13 +111,16 @@ impl Player {
             Command::Session(SessionCommand::CheckHistory) => {
                 (self.check_history(progress), Effect::Reads)
             }
-            command => (
-                command::execute_with(&mut self.cluster, command.clone(), open_input, progress),
-                effect,
-            ),
+            command => {
+                let result =
+                    command::execute_with(&mut self.cluster, command.clone(), open_input, progress);
+                (result, effect)
+            }
         };
-        let is_cut_off =
-            entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
+        let elapsed = self.cluster.now().since(entry.outcome.began);
+        let is_cut_off = entry.stop == Some(Stop::After(elapsed));
+
+        // A write returns at its quorum, but its report also names the replicas that came later.
         self.cluster.await_effects();
         if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) =
             &mut result
@@ -121,10 +128,10 @@ impl Player {
             self.cluster.inspect().add_late_replicas(report);
         }
 
-        let lost = result
-            .as_ref()
-            .err()
-            .and_then(|error| LostStep::from_command(command, entry.text(), error));
+        let lost = match &result {
+            Ok(_) => None,
+            Err(error) => LostStep::from_command(command, entry.text(), error),
+        };
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
         entry.outcome.result = digest(&result);
 
@@ -148,7 +155,10 @@ impl Player {
             stopped
         };
         entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
-        self.end(entry, (!is_cut_off).then_some(&result));
+
+        // A command that `goto` has cut off has no response to record.
+        let response = if is_cut_off { None } else { Some(&result) };
+        self.end(entry, response);
         result
     }
 
@@ -159,12 +169,13 @@ impl Player {
         }
         let now = self.cluster.now();
         entry.outcome.began = now;
-        self.cluster.session().begin_command(entry.stop.filter(|_| may_stop).map(
-            |stop| match stop {
-                Stop::Poll(poll) => ReplayPoint::Poll(poll),
-                Stop::After(duration) => ReplayPoint::Time(now + duration),
-            },
-        ));
+
+        let stop_at = match entry.stop {
+            Some(Stop::Poll(poll)) if may_stop => Some(ReplayPoint::Poll(poll)),
+            Some(Stop::After(duration)) if may_stop => Some(ReplayPoint::Time(now + duration)),
+            _ => None,
+        };
+        self.cluster.session().begin_command(stop_at);
     }
 
     /// Completes the outcome of an entry, and records its response.
@@ -191,10 +202,10 @@ impl Player {
     /// Takes the reports of background work that has finished.
     pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended: Vec<_> = iter::from_fn(|| command::take_ended(&mut self.cluster)).collect();
+
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
-        let more: Vec<_> = ended
-            .extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put")
-            .collect();
+        let shown = MAX_SHOWN_REQUESTS.min(ended.len());
+        let more: Vec<_> = ended.extract_if(shown.., |(name, _)| *name == "put").collect();
         let mut notes = self.cluster.session().take_restores();
         if !more.is_empty() {
             let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
@@ -211,11 +222,10 @@ impl Player {
             ended.push((command::admin_name(&command), result));
         }
         if let Some(report) = self.cluster.clients().take_report() {
-            ended.push((
-                "clients",
-                Ok(command::clients_ended(report, &Hints::new(&mut self.cluster))),
-            ));
+            let response = command::clients_ended(report, &Hints::new(&mut self.cluster));
+            ended.push(("clients", Ok(response)));
         }
+
         let ended = ended.into_iter().map(|(name, result)| Report::Ended(name, Box::new(result)));
         ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
@@ -258,6 +268,7 @@ impl Player {
             }
             .into());
         }
+
         let keys = self.cluster.inspect().history_keys();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };

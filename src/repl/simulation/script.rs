@@ -19,6 +19,7 @@ use crate::repl::save::SavedScript;
 pub fn write(simulation: &Simulation) -> SavedScript {
     let Simulation { start, recovered, journal, player, directory, .. } = simulation;
     let mut text = if has_zones(recovered) { joins(start, recovered) } else { header(start) };
+
     let mut caveats = flag_caveats(start);
     if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
         let caveat = "the script is not a backup, because it lacks the keys that the data \
@@ -42,21 +43,26 @@ pub fn write(simulation: &Simulation) -> SavedScript {
 
     let mut vnodes = start.vnodes;
     for entry in journal.past() {
-        let (Some(typed), Some(line)) = (&entry.typed, line(entry)) else { continue };
+        let Some(typed) = &entry.typed else { continue };
+        let Some(line) = line(entry) else { continue };
         caveats.extend(caveat(entry));
-        vnodes = entry.vnodes().unwrap_or(vnodes);
+        if let Some(new) = entry.vnodes() {
+            vnodes = new;
+        }
+
         let comment = typed.comment;
         let Some(time) = entry.stopped_at() else {
             text += &format!("{line}{comment}\n");
             continue;
         };
+
         // The stop time is only valid on the session's final ring.
         if vnodes != player.ring().vnodes {
             vnodes = player.ring().vnodes;
             text += &format!("config vnodes {vnodes}{comment}\n");
         }
-        text +=
-            &format!("{line}{comment}\ngoto {}{comment}\n", duration_literal(time.since_start()));
+        let time = duration_literal(time.since_start());
+        text += &format!("{line}{comment}\ngoto {time}{comment}\n");
     }
 
     text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));

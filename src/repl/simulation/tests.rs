@@ -118,11 +118,14 @@ fn redo_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
     let hash = world.cluster().inspect().event_hash();
+
     assert_eq!(world.go_to(session_start()), LINES);
+
     let mut redone = Vec::new();
     while world.simulation.can_redo() {
         redone.extend(world.travel("redo 1"));
     }
+
     assert_eq!(redone, LINES);
     assert_eq!(world.cluster().inspect().event_hash(), hash);
 }
@@ -133,6 +136,7 @@ fn back_restores_state_for_new_commands() {
     world.run_all(&["put apple 1", "removenode node4"]);
     let before = world.outcome(0).proof.unwrap().1;
     world.run_all(&["get apple", "show", "check"]);
+
     assert_eq!(
         world.back(1),
         ["removenode node4", "get apple"],
@@ -140,13 +144,16 @@ fn back_restores_state_for_new_commands() {
     );
     assert_eq!(world.cluster().inspect().event_hash(), before);
     assert_eq!(world.cluster().members().len(), 4);
+
     world.run("removenode node1").unwrap();
     assert_eq!(world.cluster().members(), ["node2", "node3", "node4"]);
+
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
     assert_eq!(
         world.cluster().inspect().event_hash(),
         World::new().cluster().inspect().event_hash()
     );
+
     let error = world.run("back").unwrap_err();
     assert!(error.to_string().starts_with("KV-E401 there is nothing to undo"), "{error}");
 }
@@ -159,6 +166,7 @@ fn goto_restores_past_state() {
     other.run_all(&["put apple 1", "kill node2", "clients 5 --for 1s"]);
     let start = other.cluster().now();
     other.cluster().advance(Time(3_000_000).since(start));
+
     assert_eq!(
         world.go_to(3_000_000),
         Vec::<String>::new(),
@@ -166,11 +174,13 @@ fn goto_restores_past_state() {
     );
     assert_eq!(world.cluster().now(), Time(3_000_000));
     assert_eq!(world.cluster().members(), other.cluster().members());
+
     // From there on it goes as it did.
     let rest = Time(13_000_000).since(world.cluster().now());
     world.cluster().advance(rest);
     other.cluster().advance(rest);
     assert_eq!(world.cluster().inspect().event_hash(), other.cluster().inspect().event_hash());
+
     assert_eq!(
         world.go_to(session_start()),
         ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]
@@ -189,6 +199,7 @@ fn goto_never_stays_behind_its_time() {
     let mut starts: Vec<_> =
         world.simulation.journal.past().map(|entry| entry.outcome.began.0).collect();
     starts.push(world.cluster().now().0);
+
     for &[start, end] in starts.array_windows().rev().filter(|[start, end]| end - start > 1) {
         let middle = start.midpoint(end);
         world.go_to(middle);
@@ -210,6 +221,7 @@ fn stopped_request_goes_on_as_it_did() {
 
         world.go_to(began.0.midpoint(ended.0));
         assert_eq!(world.cluster().inspect().requests_in_flight().len(), 1, "{line}");
+
         while world.cluster().now() < ended
             || !world.cluster().inspect().requests_in_flight().is_empty()
         {
@@ -230,9 +242,11 @@ fn stopped_command_sends_no_further_request() {
     world.run("mput a 1 b 2").unwrap();
     world.go_to(session_start() + 1);
     world.run_all(&["advance 100ms", "put c 3"]);
+
     // A later replay stops it at the same place, and does not report it again.
     world.back(1);
     world.run("advance 100ms").unwrap();
+
     assert!(matches!(&world.ended[..], [Ok(Response::Part { key, .. })] if key.bytes() == b"a"));
     assert!(matches!(world.run("count"), Ok(Response::Count { keys: 1, .. })));
 }
@@ -254,7 +268,8 @@ fn stopped_request_answers_for_its_command() {
         let (command, answer) = take_ended(world.cluster()).unwrap();
         let printed =
             String::from_utf8(text::render(&answer.unwrap(), TextStyle::default())).unwrap() + "\n";
-        assert!(command == name && printed.starts_with(start), "{line}: {command} {printed}");
+        assert_eq!(command, name, "{line}: {command} {printed}");
+        assert!(printed.starts_with(start), "{line}: {command} {printed}");
     }
 }
 
@@ -267,6 +282,7 @@ fn join_goes_on_after_goto() {
     assert_eq!(world.go_to(middle), [""; 0]);
     assert_eq!(world.cluster().now(), Time(middle));
     assert!(world.cluster().inspect().change_under_way().is_some());
+
     world.run("advance 1s").unwrap();
     assert!(world.cluster().inspect().change_under_way().is_none());
     assert_eq!(world.cluster().inspect().ring().owners.len(), 5);
@@ -297,6 +313,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
     const TRANSFER: [&str; 5] = ["mput a 100 b 100", "begin", "incr a -10", "incr b 10", "commit"];
     let mut world = World::new();
     world.run_all(&TRANSFER);
+
     let mut balances = Vec::new();
     for time in (world.outcome(4).began.0 + 1..world.cluster().now().0).step_by(700) {
         let mut world = World::new();
@@ -308,6 +325,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
                 .run("commit t1")
                 .is_err_and(|error| error.to_string().contains("still in flight"))
         );
+
         world.run_all(&[&format!("kill {coordinator}"), "advance 3s"]);
         assert!(matches!(
             &world.ended[..],
@@ -320,6 +338,7 @@ fn sum_holds_wherever_the_coordinator_dies() {
         let values = reads.into_iter().map(|read| read.result.unwrap().value.unwrap().to_vec());
         balances.push(String::from_utf8(values.collect::<Vec<_>>().join(&b' ')).unwrap());
     }
+
     balances.dedup();
     assert_eq!(balances, ["100 100", "90 110"]);
 }
@@ -356,12 +375,15 @@ fn interrupted_command_replays_identically() {
     let mut world = World::new();
     let interrupt = world.simulation.interrupt.clone();
     world.run_all(&["mput a 1 b 2 c 3", "advance 1s"]);
+
     interrupt.set(true);
     let error = world.run("addnode node5").unwrap_err();
     assert!(matches!(error, CommandError::Stopped { .. }), "{error}");
+
     interrupt.set(false);
     world.run("advance 3s").unwrap();
     assert_eq!(world.cluster().members().len(), 5);
+
     let hash = world.cluster().inspect().event_hash();
     world.back(2);
     world.travel("redo");
@@ -373,12 +395,14 @@ fn replay_touches_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let (loaded, dumped) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));
     fs::write(&loaded, "a\t1\nb\t2\n").unwrap();
+
     let mut world = World::new();
     world.run(&format!("load '{}'", loaded.display())).unwrap();
     world.run(&format!("dump '{}'", dumped.display())).unwrap();
     world.run("put c 3").unwrap();
     fs::remove_file(&loaded).unwrap();
     fs::remove_file(&dumped).unwrap();
+
     assert_eq!(world.back(1), ["put c 3"]);
     assert_eq!(
         (world.cluster().inspect().event_hash(), dumped.exists()),
@@ -409,6 +433,7 @@ fn replay_reads_each_version_of_a_file() {
     assert_eq!(world.cluster().inspect().count(), 1);
     world.travel("redo");
     assert_eq!(world.cluster().inspect().event_hash(), hash);
+
     assert!(world.simulation.export(&mut NoProgress).is_ok());
     let replayed = world.run("config vnodes 4").unwrap();
     assert!(matches!(replayed, Response::Replayed { change, .. } if change.notes.is_empty()));
@@ -502,7 +527,8 @@ fn digest_depends_on_the_value_read() {
         let mut world = World::new();
         world.run_all(&["put a 1", read, "put a 2", read]);
         let [first, second] = [1, 3].map(|index| world.outcome(index).result);
-        assert!(first != second && !first.has_failed, "{read}");
+        assert!(first != second, "{read}");
+        assert!(!first.has_failed, "{read}");
     }
 }
 
@@ -510,6 +536,7 @@ fn digest_depends_on_the_value_read() {
 fn partly_failed_mput_discards_undone_commands() {
     let mut world = World::new();
     world.run_all(&["kill node1", "kill node2", "advance 1ms", "back"]);
+
     assert!(!world.run("mput a 1 b 2 c 3 d 4 e 5 f 6").unwrap().ok());
     assert!(world.cluster().inspect().count() > 0);
     assert!(!world.simulation.can_redo());
@@ -521,6 +548,7 @@ fn script_warns_only_about_a_dump_to_a_file() {
     let mut world = World::new();
     world.run("dump -").unwrap();
     assert!(script::write(&world.simulation).caveats.is_empty());
+
     world.run(&format!("dump '{}'", directory.path().join("a.tsv").display())).unwrap();
     assert!(script::write(&world.simulation).caveats[0].contains("fails while its file exists"));
 }
@@ -530,7 +558,8 @@ fn missing_file_keeps_its_error_in_a_replay() {
     let mut world = World::new();
     world.error("load missing.tsv");
     let entry = &world.simulation.journal.done()[0];
-    assert!(matches!(entry.action, Action::Spoil(_) | Action::Nothing) && entry.answer.is_some());
+    assert!(matches!(entry.action, Action::Spoil(_) | Action::Nothing));
+    assert!(entry.answer.is_some());
 }
 
 #[test]
@@ -550,6 +579,7 @@ fn every_explain_names_a_moment_inside_its_request() {
             .collect::<Vec<_>>()
             .pop()
             .unwrap();
+
         let printed = String::from_utf8(text::render(&explained, TextStyle::default())).unwrap();
         let goto = printed.lines().find_map(|line| line.split_once("` goes back")).unwrap().0;
         assert_eq!(world.travel(goto.strip_prefix('`').unwrap()), [""; 0]);
@@ -562,10 +592,13 @@ fn goto_keeps_the_ring() {
     let mut world = World::new();
     world.run_all(&["advance 50ms", "put a 1", "config vnodes 4"]);
     let hash = world.cluster().inspect().event_hash();
+
     assert_eq!(world.go_to(20_000), ["put a 1"]);
     assert_eq!(world.cluster().config().vnodes, 4);
+
     assert_eq!(world.back(1), ["config vnodes 4"]);
     assert_eq!((world.cluster().config().vnodes, world.cluster().now()), (16, Time(20_000)));
+
     world.travel("redo");
     assert_eq!(
         (world.cluster().config().vnodes, world.cluster().inspect().event_hash()),
@@ -580,6 +613,7 @@ fn inexact_replay_is_refused() {
     // The journal does not know of this.
     world.cluster().kill("node1").unwrap();
     world.run_all(&["put b 2", "put c 3"]);
+
     assert!(world.error("back").contains("`put b 2` has a different result"));
     assert_eq!(world.cluster().inspect().count(), 3);
 }

@@ -22,11 +22,13 @@ impl Simulation {
         if count == 0 {
             return Ok(self.travelled(Direction::Back, Vec::new()));
         }
+
         let past = self.past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
-        let first = changes.iter().nth_back(count - 1);
-        let &first =
-            first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
+        let Some(&first) = changes.iter().nth_back(count - 1) else {
+            return Err(UsageError::NothingToUndo { asked: count, there: changes.len() }.into());
+        };
+
         self.undo(&past, first, [], progress).map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
     }
@@ -36,16 +38,15 @@ impl Simulation {
     pub(super) fn go_back_to(&mut self, time: Time, progress: &mut dyn Progress) -> CommandResult {
         let past = self.past().map_err(cannot_go_back)?;
         if time < self.earliest() {
-            let [time, earliest] =
-                [time, self.earliest()].map(|time| duration_literal(time.since_start()));
+            let time = duration_literal(time.since_start());
+            let earliest = duration_literal(self.earliest().since_start());
             let why = format!(
                 "{time} is before {earliest}, the earliest time that this session can return to"
             );
-            return Err(cannot_go_back(ReplayError::impossible(
-                why,
-                "choose a later time; `clock` shows the current time",
-            )));
+            let remedy = "choose a later time; `clock` shows the current time";
+            return Err(cannot_go_back(ReplayError::impossible(why, remedy)));
         }
+
         let end = past.partition_point(|entry| entry.outcome.began < time);
         self.undo_after(&past, end, time, progress).map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
@@ -57,6 +58,7 @@ impl Simulation {
         if count == Some(0) {
             return Ok(self.travelled(Direction::Forward, Vec::new()));
         }
+
         let undone = self.journal.undone();
         let changes = changes(undone, 0);
         // `goto` may have undone only reads.
@@ -68,7 +70,11 @@ impl Simulation {
 
         self.check_may_travel().map_err(|error| error.trying_to("redo"))?;
 
-        let redone = &undone[..changes.get(asked).copied().unwrap_or(undone.len())];
+        // Stop just before the first change that stays undone.
+        let redone = match changes.get(asked) {
+            Some(&next_change) => &undone[..next_change],
+            None => undone,
+        };
         let commands = missing_commands(redone, []);
         let past = [self.journal.done(), redone].concat();
         self.rebuild(self.config_for(&past), past.len(), past, progress)
@@ -79,19 +85,15 @@ impl Simulation {
     /// Blocks time travel inside a transaction whose `begin` failed since the last undo. `redo`
     /// could not restore the transaction, so its remaining steps would run non-atomically.
     fn check_may_travel(&self) -> Result<(), ReplayError> {
-        match self.journal.failed_begin() {
-            Some(begin) if self.cluster().transactions().failed_step().is_some() => {
-                let why = format!(
-                    "`{}` has failed, and its transaction is still open",
-                    begin.short_text()
-                );
-                Err(ReplayError::impossible(
-                    why,
-                    "run `abort` first, which keeps the undone commands",
-                ))
-            }
-            _ => Ok(()),
+        if let Some(begin) = self.journal.failed_begin()
+            && self.cluster().transactions().failed_step().is_some()
+        {
+            let why =
+                format!("`{}` has failed, and its transaction is still open", begin.short_text());
+            let remedy = "run `abort` first, which keeps the undone commands";
+            return Err(ReplayError::impossible(why, remedy));
         }
+        Ok(())
     }
 
     pub fn may_travel(&self) -> bool {
@@ -113,26 +115,30 @@ impl Simulation {
         let directory = self.directory.as_ref()?.name();
         if time > self.cluster().now() {
             // The user may mistake a forward `goto` for `redo`.
-            let undone = self
-                .journal
-                .describe_undone()
-                .filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
+            let undone = self.journal.describe_undone()?;
+            if missing_commands(self.journal.undone(), []).len() <= 1 {
+                return None;
+            }
             return Some(format!(
                 "This discards {undone}, which `redo` would bring back. Continue?"
             ));
         }
+
         let is_reachable = (self.earliest()..self.cluster().now()).contains(&time);
+        if !is_reachable {
+            return None;
+        }
+
         let later = self
             .journal
             .past()
             .filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
         let count = missing_commands(later, []).len();
-        (is_reachable && count > 1).then(|| {
-            format!(
-                "Undo {}? This also changes the data in {directory}.",
-                counted(count as u64, "command")
-            )
-        })
+        if count <= 1 {
+            return None;
+        }
+        let commands = counted(count as u64, "command");
+        Some(format!("Undo {commands}? This also changes the data in {directory}."))
     }
 
     /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and
@@ -146,32 +152,33 @@ impl Simulation {
     ) -> Result<Option<String>, CommandError> {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;
+
         // A long recording has dropped its first commands, so they are counted from the end.
         let events = self.recording().events;
         let recorded = events
             .iter()
             .filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }))
             .count();
+        let later_commands = recorded.saturating_sub(commands);
         let typed = (0..past.len()).filter(|at| past[*at].typed.is_some());
-        let end = typed
-            .clone()
-            .rev()
-            .take(recorded.saturating_sub(commands))
-            .last()
-            .unwrap_or(past.len());
-        if !self
-            .undo_after(&past, end, time.max(self.earliest()), &mut NoProgress)
-            .map_err(cannot_go_back)?
-        {
+        let first_later = typed.clone().rev().take(later_commands).last();
+        let end = first_later.unwrap_or(past.len());
+
+        let time = time.max(self.earliest());
+        let has_undone =
+            self.undo_after(&past, end, time, &mut NoProgress).map_err(cannot_go_back)?;
+        if !has_undone {
             return Ok(None);
         }
+        let kept = self.journal.past().filter(|entry| entry.typed.is_some()).count();
+        let dropped = typed.count() - kept;
 
-        let dropped =
-            typed.count() - self.journal.past().filter(|entry| entry.typed.is_some()).count();
+        // A command that was stopped halfway is shown with the `goto` that would stop it there.
         let now = self.cluster().now().since_start();
         if self.journal.past().next_back().is_some_and(|last| last.stopped_at().is_some()) {
             self.add(Entry::new(format!("goto {}", duration_literal(now)).into(), Action::Nothing));
         }
+
         let what = if dropped == 0 {
             "the time after it".to_owned()
         } else {
@@ -190,8 +197,8 @@ impl Simulation {
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
         self.stop_time();
         let mut past = self.past().map_err(cannot_go_back)?;
-        let has_changed =
-            !missing_commands(&past.split_off(self.journal.checkpoint()), []).is_empty();
+        let since_checkpoint = past.split_off(self.journal.checkpoint());
+        let has_changed = !missing_commands(&since_checkpoint, []).is_empty();
         if has_changed {
             self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress)
                 .map_err(cannot_go_back)?;
@@ -206,9 +213,9 @@ impl Simulation {
         let share_before = largest_share(self.cluster());
         let mut change = SettingChange::new(Setting::Vnodes(old.vnodes), Setting::Vnodes(vnodes));
         change.notes = self.replay_on(RingShape { vnodes, ..old }, progress)?;
-        let commands =
-            missing_commands(self.journal.past().filter(|entry| entry.vnodes().is_none()), [])
-                .len();
+
+        let replayed = self.journal.past().filter(|entry| entry.vnodes().is_none());
+        let commands = missing_commands(replayed, []).len();
         Ok(Response::Replayed {
             change,
             commands,
@@ -222,9 +229,12 @@ impl Simulation {
         self.stop_time();
         let mut notes = self.replay_on(RingShape { vnodes, replicas }, &mut NoProgress)?;
         self.start = ClusterConfig { vnodes, replicas, ..self.start.clone() };
-        notes
-            .extend(self.journal.describe_undone().map(|undone| format!("this discards {undone}")));
+
+        if let Some(undone) = self.journal.describe_undone() {
+            notes.push(format!("this discards {undone}"));
+        }
         self.journal.discard_undone();
+
         // Otherwise an earlier `config vnodes` would decide the ring of the next replay.
         if self.config_for(self.journal.done()).vnodes != vnodes {
             self.add(Entry::new(
@@ -255,11 +265,12 @@ impl Simulation {
         ClusterConfig { vnodes, ..self.start.clone() }
     }
 
+    /// Returns the earliest time that `goto` can reach.
     fn earliest(&self) -> Time {
-        self.journal
-            .past()
-            .nth(self.journal.checkpoint())
-            .map_or(self.cluster().now(), |first| first.outcome.began)
+        match self.journal.past().nth(self.journal.checkpoint()) {
+            Some(first) => first.outcome.began,
+            None => self.cluster().now(),
+        }
     }
 
     /// Undoes the entries from `end` on, and all that happened after `time`. Returns false if there
@@ -271,23 +282,28 @@ impl Simulation {
         time: Time,
         progress: &mut dyn Progress,
     ) -> Result<bool, ReplayError> {
-        let whole = past[..end]
-            .partition_point(|entry| entry.outcome.ended <= time)
-            .max(self.journal.checkpoint());
+        // Entries that had ended by `time` stay whole, as do all before the checkpoint.
+        let ended = past[..end].partition_point(|entry| entry.outcome.ended <= time);
+        let whole = ended.max(self.journal.checkpoint());
         let Some(running) = past.get(whole) else { return Ok(false) };
+
         // Keep the current ring, because `time` is only valid on it.
         let ring = past[whole..].iter().rfind(|entry| entry.vnodes().is_some());
         let ring = ring.map(|entry| Entry { outcome: Default::default(), ..entry.clone() });
 
+        // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
         if whole < end && running.outcome.began < time {
             let stop = Some(Stop::After(time.since(running.outcome.began)));
             let stopped = Entry { stop, outcome: Default::default(), ..running.clone() };
-            match self.undo(past, whole, [stopped].into_iter().chain(ring.clone()), progress) {
+            let detour = [stopped].into_iter().chain(ring.clone());
+            match self.undo(past, whole, detour, progress) {
+                Ok(()) => return Ok(true),
                 Err(ReplayError::CannotStop) => {}
-                undone => return undone.map(|()| true),
+                Err(error) => return Err(error),
             }
         }
-        self.undo(past, whole, ring, progress).map(|()| true)
+        self.undo(past, whole, ring, progress)?;
+        Ok(true)
     }
 
     /// Replays the first `count` entries, then `detour`. Fails if the rest could not be redone.
@@ -299,14 +315,18 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
         self.check_may_travel()?;
-        if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
+        if let Some(directory) = &self.directory
+            && let Some(error) = directory.disk.error()
+        {
             let why = format!(
                 "the disk failed during this session ({error}), and a replay cannot repeat that"
             );
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
+
         let past: Vec<_> = past[..count].iter().cloned().chain(detour).collect();
-        self.rebuild(self.config_for(&past), count.min(self.journal.done().len()), past, progress)
+        let cursor = count.min(self.journal.done().len());
+        self.rebuild(self.config_for(&past), cursor, past, progress)
     }
 
     /// Replays the past on another ring. Returns a note on each command whose result differs.
@@ -333,7 +353,8 @@ impl Simulation {
         let mut differences =
             self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
         let mut notes: Vec<_> = differences.by_ref().take(MAX_DIFFERENCES).collect();
-        if let more @ 1.. = differences.count() {
+        let more = differences.count();
+        if more > 0 {
             notes.push(format!(
                 "the result also differs for {}",
                 counted(more as u64, "more command")
@@ -385,8 +406,11 @@ fn is_change(entry: &Entry) -> bool {
 /// Describes how the result of an entry differs from its `old` one.
 fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
     let new = entry.outcome.result;
+    if new == old {
+        return None;
+    }
+
     let how = match new.code {
-        _ if new == old => return None,
         _ if entry.stopped_at().is_some() => "it is still running at its `goto`".to_owned(),
         Some(code) => format!("it fails with {code}"),
         None if new.has_failed => "it fails".to_owned(),

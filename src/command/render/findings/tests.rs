@@ -85,7 +85,8 @@ fn degenerate_plots_fit_and_are_escaped() {
         }
         for (plot, width) in plots.iter().flat_map(|plot| [(plot, 0), (plot, 40), (plot, 80)]) {
             let text = shown(None, Some(plot.clone()), terminal(width));
-            assert!(widest(text.lines()) <= width.max(30) && !text.contains('\x1b'), "{text}");
+            assert!(widest(text.lines()) <= width.max(30), "{text}");
+            assert!(!text.contains('\x1b'), "{text}");
         }
     }
 }

@@ -25,6 +25,7 @@ fn points_have_correct_coordinates() {
             .collect()
     };
     let [_legend, curve] = &lines(COLORS[0])[..] else { panic!("{svg}") };
+
     assert_eq!([curve[3] - curve[1], curve[5] - curve[1]], [CURVES_HEIGHT / 2.0, CURVES_HEIGHT]);
     assert!(
         svg.contains(&format!(r#"y="{:.1}" dy=".35em" class="end dim">0.01<"#, curve[3])),

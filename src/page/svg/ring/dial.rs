@@ -32,10 +32,8 @@ pub struct Arcs {
 
 impl Dial {
     pub fn new(members: &[RingMember], replicas: u8) -> Dial {
-        let ring = Ring::from_members(
-            &members.iter().map(|it| it.member.clone()).collect::<Vec<_>>(),
-            replicas,
-        );
+        let plain: Vec<_> = members.iter().map(|it| it.member.clone()).collect();
+        let ring = Ring::from_members(&plain, replicas);
         let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
@@ -98,7 +96,7 @@ impl Dial {
     fn ranges(&self) -> Drawing {
         let mut drawing = Drawing::default();
         let is_grey = self.members.values().all(|member| member.hue.is_none());
-        if is_grey && self.tokens.len() > MAX_ARCS || self.tokens.is_empty() {
+        if (is_grey && self.tokens.len() > MAX_ARCS) || self.tokens.is_empty() {
             drawing.stroke("h0", WIDTH, &arc(0.0, 1.0, RADIUS));
             return drawing;
         }
@@ -107,7 +105,9 @@ impl Dial {
         let mut add =
             |node, (from, to)| paths.entry(node).or_default().push_str(&arc(from, to, RADIUS));
         if self.tokens.len() <= MAX_ARCS {
-            (0..self.tokens.len()).for_each(|index| add(self.tokens[index].1, self.range(index)));
+            for (index, &(_, node)) in self.tokens.iter().enumerate() {
+                add(node, self.range(index));
+            }
         } else {
             // Each slice is thinner than a pixel, and gets the hue of its middle.
             let slice = u64::MAX / MAX_ARCS as u64;
@@ -116,6 +116,7 @@ impl Dial {
                 add(node, (turn(Token(first)), turn(Token(first + slice))));
             }
         }
+
         for (node, data) in paths {
             // Without hues, three shades of grey show most of the borders.
             let shade = if is_grey {
@@ -139,11 +140,8 @@ impl Dial {
         let mut paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
         for token in keys.iter().map(Key::token) {
             let hue = self.primary(token).and_then(|node| self.hue(node));
-            paths.entry(hue).or_default().push_str(&if has_names {
-                dot_at(token, OUTER_DOTS)
-            } else {
-                dot(token)
-            });
+            let data = if has_names { dot_at(token, OUTER_DOTS) } else { dot(token) };
+            paths.entry(hue).or_default().push_str(&data);
         }
         for (hue, data) in paths {
             drawing.stroke(&format!("round keys {}", hue_class(hue)), dot_size(keys.len()), &data);
@@ -159,21 +157,33 @@ impl Dial {
     }
 }
 
+/// The space that the name of a key takes.
+struct PlacedName {
+    radius: f64,
+    /// Its middle, in turns.
+    at: f64,
+    /// Half its length, in turns.
+    half: f64,
+}
+
 /// Writes key names along the ring in two lanes, skipping those that do not fit.
 fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
-    // The radius of each name, its turn, and half its length.
-    let mut taken: Vec<(f64, f64, f64)> = Vec::new();
+    let mut taken: Vec<PlacedName> = Vec::new();
     for key in keys {
-        let (name, at) = (short(key.bytes(), 12), turn(key.token()));
+        let name = short(key.bytes(), 12);
+        let at = turn(key.token());
         let half = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
-        let overlaps = |(_, other, other_half): &(f64, f64, f64)| {
-            0.5 - ((at - other).abs() - 0.5).abs() < half + other_half
+        let overlaps = |other: &PlacedName| {
+            // Measure the shorter way around the ring.
+            let distance = 0.5 - ((at - other.at).abs() - 0.5).abs();
+            distance < half + other.half
         };
-        let is_free = |radius: &f64| !taken.iter().any(|name| name.0 == *radius && overlaps(name));
+        let is_free =
+            |radius: &f64| !taken.iter().any(|other| other.radius == *radius && overlaps(other));
         let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else {
             continue;
         };
-        taken.push((radius, at, half));
+        taken.push(PlacedName { radius, at, half });
 
         // Flip text in the lower half, where it would be upside down.
         let (angle, y) =
@@ -223,11 +233,8 @@ pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
     else {
         return Vec::new();
     };
-    let opened: Vec<f64> = turns[first..]
-        .iter()
-        .copied()
-        .chain(turns[..first].iter().map(|turn| turn + 1.0))
-        .collect();
+    let mut opened = turns[first..].to_vec();
+    opened.extend(turns[..first].iter().map(|turn| turn + 1.0));
 
     let gap = BEAD_GAP / (TAU * BEAD_ORBIT);
     let cut = (opened[0] + opened[opened.len() - 1] - 1.0) / 2.0;

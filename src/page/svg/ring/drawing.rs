@@ -87,10 +87,8 @@ pub fn polar(turn: f64, radius: f64) -> Point {
 
 /// Returns the data of a path through `points`.
 pub fn line(points: &[Point]) -> String {
-    format!(
-        "M{}",
-        points.iter().map(|(x, y)| format!("{x:.1} {y:.1}")).collect::<Vec<_>>().join(" ")
-    )
+    let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1} {y:.1}")).collect();
+    format!("M{}", points.join(" "))
 }
 
 /// Returns the data of a path that goes clockwise from one turn to a larger one.
@@ -100,11 +98,12 @@ pub fn arc(from: f64, to: f64, radius: f64) -> String {
         return line(&[polar(from, radius), polar(to, radius)]);
     }
     let parts = ((to - from) * 4.0).ceil();
-    let part = |nth| {
+    let mut data = line(&[polar(from, radius)]);
+    for nth in 1..=parts as u8 {
         let (x, y) = polar(from + (to - from) * f64::from(nth) / parts, radius);
-        format!("A{radius} {radius} 0 0 1 {x:.1} {y:.1}")
-    };
-    line(&[polar(from, radius)]) + &(1..=parts as u8).map(part).collect::<String>()
+        data += &format!("A{radius} {radius} 0 0 1 {x:.1} {y:.1}");
+    }
+    data
 }
 
 /// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low`

@@ -20,9 +20,16 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let world = cluster.world_view();
     let members = RingMember::all(world.ring_members(), world.ring_members());
     let dial = Dial::new(&members, cluster.config().replicas);
-    let key = key.and_then(|key| Key::new(key).ok()).filter(|_| !members.is_empty());
+    // An empty ring has no walk to show.
+    let key = match key {
+        Some(key) if !members.is_empty() => Key::new(key).ok(),
+        _ => None,
+    };
     let walk = key.as_ref().map(|key| walk::draw(&dial, key));
-    let replicas = walk.as_ref().map_or(&[][..], |walk| &walk.replicas);
+    let replicas = match &walk {
+        Some(walk) => walk.replicas.as_slice(),
+        None => &[],
+    };
 
     let size = format!(
         "{}, {}",
@@ -36,7 +43,8 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     };
     let (title, subtitle) = match &key {
         Some(key) => {
-            let names = list(&replicas.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>());
+            let names: Vec<&str> = replicas.iter().map(|(name, _)| name.as_str()).collect();
+            let names = list(&names);
             (format!("{} belongs on {names}", short(key.bytes(), 20)), format!("{size}. {rule}"))
         }
         None => (size, rule.to_owned()),
@@ -48,6 +56,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let layers = [&*dial.arcs().svg, &dots, walk.as_ref().map_or("", |walk| &walk.svg)];
     place(&mut drawing, (250.0, 305.0), 1.0, &layers.concat());
 
+    // Stack the cards to the right of the ring.
     let nodes = cluster.inspect().nodes();
     let most = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
     let mut y = 100.0;
@@ -60,9 +69,13 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
             hidden += 1;
             continue;
         }
+
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
-        let mut card =
-            card(node, rank.map(|rank| replicas[rank].1).or(*hue), rank, value.as_deref(), most);
+        let hue = match rank {
+            Some(rank) => Some(replicas[rank].1),
+            None => *hue,
+        };
+        let mut card = card(node, hue, rank, value.as_deref(), most);
         if is_skipped {
             card.text((165.0, 18.0), "minor dim", "skipped: same zone");
         }
@@ -89,12 +102,8 @@ fn card(
     most: u64,
 ) -> Drawing {
     let mut card = Drawing::default();
-    card.rectangle(
-        (0.0, 0.0),
-        (310.0, 54.0),
-        8.0,
-        if rank.is_some() { "outline ink" } else { "outline rule" },
-    );
+    let border = if rank.is_some() { "outline ink" } else { "outline rule" };
+    card.rectangle((0.0, 0.0), (310.0, 54.0), 8.0, border);
     card.bead((20.0, 18.0), &node.id, hue, false);
     card.text((38.0, 18.0), "bold ink", &short(node.id.as_bytes(), 13));
     if let Some(rank) = rank {
@@ -142,19 +151,12 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
         let left = PANEL_WIDTH * nth as f64;
         heading(&mut drawing, left, &panel.title, &panel.subtitle);
         place(&mut drawing, (left + PANEL_WIDTH / 2.0, 270.0), 0.9, &panel.dial);
-        place(
-            &mut drawing,
-            (left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0, 470.0),
-            1.0,
-            &panel.flow,
-        );
+        let flow_left = left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0;
+        place(&mut drawing, (flow_left, 470.0), 1.0, &panel.flow);
+
         drawing.text((left + PANEL_WIDTH / 2.0, strip_top), "centred ink", panel.reason);
-        place(
-            &mut drawing,
-            (left + (PANEL_WIDTH - panel.strip_size.0) / 2.0, strip_top + 18.0),
-            1.0,
-            &panel.strip,
-        );
+        let strip_left = left + (PANEL_WIDTH - panel.strip_size.0) / 2.0;
+        place(&mut drawing, (strip_left, strip_top + 18.0), 1.0, &panel.strip);
         if nth > 0 {
             drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
         }

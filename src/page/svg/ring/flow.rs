@@ -1,5 +1,6 @@
 //! The nodes of a ring change as cards, with a ribbon for the keys that move from one to another.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use kvsim_core::types::NodeId;
@@ -35,11 +36,11 @@ impl<'a> Flow<'a> {
         let mut flow = Flow { cards, stayed: vec![0; cards.len()], ribbons: BTreeMap::new() };
         for ((old, new), keys) in pairs {
             let Some((from, to)) = card_of.get(old).zip(card_of.get(new)) else { continue };
-            *if old == new {
-                &mut flow.stayed[*from]
+            if old == new {
+                flow.stayed[*from] += keys;
             } else {
-                flow.ribbons.entry((*from, *to)).or_default()
-            } += keys;
+                *flow.ribbons.entry((*from, *to)).or_default() += keys;
+            }
         }
         flow
     }
@@ -58,37 +59,41 @@ impl<'a> Flow<'a> {
 
     /// Returns the numbers of keys that leave a card and that reach it.
     fn traffic(&self, card: usize) -> (u64, u64) {
-        let sum = |end: fn(&(usize, usize)) -> usize| {
-            self.ribbons.iter().filter(|(pair, _)| end(pair) == card).map(|(_, keys)| keys).sum()
-        };
-        (sum(|pair| pair.0), sum(|pair| pair.1))
+        let mut gone = 0;
+        let mut come = 0;
+        for (&(from, to), keys) in &self.ribbons {
+            if from == card {
+                gone += keys;
+            }
+            if to == card {
+                come += keys;
+            }
+        }
+        (gone, come)
     }
 
     /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica,
     /// primaries are just keys.
     pub fn draw(&self, all: &[Flow], has_one_replica: bool) -> Drawing {
-        let most = |keys: fn(u64, (u64, u64)) -> u64| {
-            let cards =
-                all.iter().flat_map(|flow| (0..flow.cards.len()).map(move |card| (flow, card)));
-            cards
-                .map(|(flow, card)| keys(flow.stayed[card], flow.traffic(card)))
-                .max()
-                .unwrap_or(0)
-                .max(1) as f64
-        };
+        // The busiest card sets the scale of the ribbons, and the fullest that of the bars.
+        let mut busiest: u64 = 1;
+        let mut fullest: u64 = 1;
+        for flow in all {
+            for (card, stayed) in flow.stayed.iter().enumerate() {
+                let (gone, come) = flow.traffic(card);
+                busiest = busiest.max(gone + come);
+                fullest = fullest.max(gone + stayed + come);
+            }
+        }
+
         let mut drawing = Drawing::default();
-        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / most(|_, (gone, come)| gone + come));
+        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / busiest as f64);
+
         // The bars use the width left by the longest count label.
-        let fullest = most(|stayed, (gone, come)| gone + stayed + come);
-        let bar_scale =
-            (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
+        let bar_width = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest).len() as f64).max(40.0);
+        let unit = if has_one_replica { "keys" } else { "primaries" };
         for card in 0..self.cards.len() {
-            self.draw_card(
-                &mut drawing,
-                card,
-                bar_scale,
-                if has_one_replica { "keys" } else { "primaries" },
-            );
+            self.draw_card(&mut drawing, card, bar_width / fullest as f64, unit);
         }
 
         let y = PITCH * self.cards.len() as f64 + LEGEND / 2.0;
@@ -109,13 +114,15 @@ impl<'a> Flow<'a> {
 
     fn draw_card(&self, drawing: &mut Drawing, index: usize, scale: f64, unit: &str) {
         let Card { name, hue, is_node, is_changed } = &self.cards[index];
-        let (stayed, (gone, come)) = (self.stayed[index], self.traffic(index));
+        let stayed = self.stayed[index];
+        let (gone, come) = self.traffic(index);
         let top = middle(index) - CARD_HEIGHT / 2.0;
-        drawing.add(&if *is_node {
-            format!(r#"<g data-node="{name}">"#)
+
+        if *is_node {
+            drawing.add(&format!(r#"<g data-node="{name}">"#));
         } else {
-            "<g>".to_owned()
-        });
+            drawing.add("<g>");
+        }
         let border = if *is_changed { "outline ink" } else { "outline rule" };
         drawing.rectangle((1.0, top), (CARD_WIDTH - 1.0, CARD_HEIGHT), 8.0, border);
         drawing.bead((19.0, top + 18.0), if *is_node { name } else { "" }, *hue, false);
@@ -139,17 +146,22 @@ impl<'a> Flow<'a> {
     fn ends(&self, scale: f64) -> BTreeMap<(usize, usize), [f64; 2]> {
         let mut ends: BTreeMap<(usize, usize), [f64; 2]> = BTreeMap::new();
         for card in 0..self.cards.len() {
-            let own = self.ribbons.iter().flat_map(|(&(from, to), keys)| {
-                [(from, to, 0), (to, from, 1)].map(|end| (end, (from, to), *keys))
-            });
-            let mut own: Vec<_> = own.filter(|((at, ..), ..)| *at == card).collect();
+            let mut own = Vec::new();
+            for (&pair @ (from, to), &keys) in &self.ribbons {
+                if from == card {
+                    own.push(RibbonEnd { pair, other: to, side: 0, keys });
+                }
+                if to == card {
+                    own.push(RibbonEnd { pair, other: from, side: 1, keys });
+                }
+            }
             // Ribbons to the cards above come first, nearest on top. Opposite ribbons are nested.
-            own.sort_by_key(|&((_, other, end), ..)| (other > card, usize::MAX - other, end));
+            own.sort_by_key(|end| (end.other > card, Reverse(end.other), end.side));
 
             let (gone, come) = self.traffic(card);
             let mut y = middle(card) - (gone + come) as f64 * scale / 2.0;
-            for ((.., end), pair, keys) in own {
-                ends.entry(pair).or_default()[end] = y + keys as f64 * scale / 2.0;
+            for RibbonEnd { pair, side, keys, .. } in own {
+                ends.entry(pair).or_default()[side] = y + keys as f64 * scale / 2.0;
                 y += keys as f64 * scale;
             }
         }
@@ -165,7 +177,10 @@ impl<'a> Flow<'a> {
             let width = (keys as f64 * scale * 10.0).round().max(8.0) / 10.0;
             let height = (end - start).abs();
             let bulge = (MAX_BULGE * (height / tallest).min(1.0)).max(height.min(24.0) / 2.0);
-            let (edge, x, sweep) = (CARD_WIDTH, CARD_WIDTH + TIP, u8::from(end > start));
+            let edge = CARD_WIDTH;
+            let x = edge + TIP;
+            // The flag of an SVG arc that turns clockwise.
+            let sweep = u8::from(end > start);
             let data = format!(
                 "M{edge} {start:.1}H{x}A{bulge:.1} {:.1} 0 0 {sweep} {x} {end:.1}",
                 height / 2.0
@@ -184,6 +199,7 @@ impl<'a> Flow<'a> {
             ));
             let half = (width / 2.0).max(2.5);
             drawing.polygon("tip", &[(edge, end), (x + 0.3, end - half), (x + 0.3, end + half)]);
+
             // The page animates these dots along the ribbon. They are invisible otherwise.
             let dots = (width / 1.5).ceil() as usize;
             let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
@@ -202,6 +218,17 @@ impl<'a> Flow<'a> {
         }
         drawing.add(&labels.0);
     }
+}
+
+/// The place where a ribbon touches a card.
+struct RibbonEnd {
+    /// The cards that the ribbon goes from and to.
+    pair: (usize, usize),
+    /// The card at the other end.
+    other: usize,
+    /// 0 for the start of the ribbon, and 1 for its tip.
+    side: usize,
+    keys: u64,
 }
 
 /// Returns the y-coordinate of a card's centre.

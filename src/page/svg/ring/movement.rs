@@ -44,20 +44,20 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
     let (cards, card_of) = change.cards();
     let flows =
         [&primaries.on_ring, &primaries.by_modulo].map(|pairs| Flow::new(&cards, &card_of, pairs));
-    let flows = &flows[..1 + usize::from(movement.is_comparable)];
+    let flows = if movement.is_comparable { &flows[..] } else { &flows[..1] };
 
-    let panel = |(nth, flow): (usize, &Flow)| {
+    let mut panels = Vec::new();
+    for (nth, flow) in flows.iter().enumerate() {
         let Parts { title, subtitle, reason, strip, mut dial } =
             if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
         change.dots(&mut dial, nth);
-        dial.text(
-            (0.0, -10.0),
-            "huge bold centred ink",
-            &percent(flow.moved() as f64 / flow.keys() as f64),
-        );
+
+        let share = percent(flow.moved() as f64 / flow.keys() as f64);
+        dial.text((0.0, -10.0), "huge bold centred ink", &share);
         let what = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
         dial.text((0.0, 28.0), "centred dim", what);
-        Panel {
+
+        panels.push(Panel {
             title,
             subtitle,
             reason,
@@ -66,9 +66,9 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
             dial: dial.0,
             flow: flow.draw(flows, movement.replicas == 1).0,
             flow_size: flow.size(),
-        }
-    };
-    flows.iter().enumerate().map(panel).collect()
+        });
+    }
+    panels
 }
 
 /// The parts of a panel in which the placements differ.
@@ -137,11 +137,12 @@ impl Change<'_> {
             };
             Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
         };
-        let card_of = groups
-            .iter()
-            .enumerate()
-            .flat_map(|(nth, group)| group.iter().map(move |it| (it.member.id, nth)));
-        (groups.iter().map(card).collect(), card_of.collect())
+
+        let mut card_of = BTreeMap::new();
+        for (nth, group) in groups.iter().enumerate() {
+            card_of.extend(group.iter().map(|it| (it.member.id, nth)));
+        }
+        (groups.iter().map(card).collect(), card_of)
     }
 
     fn on_ring(&self, flow: &Flow) -> Parts {
@@ -213,23 +214,26 @@ impl Change<'_> {
 
         let indices: Vec<usize> =
             (0..larger.tokens.len()).filter(|at| self.has_changed(larger.tokens[*at].1)).collect();
-        // By hue, the paths of the stripes and of the raised arcs.
-        let mut paths: [BTreeMap<Option<u8>, String>; 2] = Default::default();
-        for index in indices.iter().step_by(indices.len().div_ceil(MAX_ARCS).max(1)) {
-            let (from, to) = larger.range(*index);
+        let step = indices.len().div_ceil(MAX_ARCS).max(1);
+
+        // The paths by hue.
+        let mut stripes: BTreeMap<Option<u8>, String> = BTreeMap::new();
+        let mut raised: BTreeMap<Option<u8>, String> = BTreeMap::new();
+        for &index in indices.iter().step_by(step) {
+            let (token, _) = larger.tokens[index];
+            let old_hue = old.primary(token).and_then(|node| self.hue(node));
+            let new_hue = new.primary(token).and_then(|node| self.hue(node));
+            let (from, to) = larger.range(index);
             // Widen tiny ranges to keep them visible.
             let from = from.min(to - 0.0006);
-            for ((dial, radius), paths) in
-                [(old, RADIUS - 6.0), (new, RADIUS + 4.0)].into_iter().zip(&mut paths)
-            {
-                let hue = dial.primary(larger.tokens[*index].0).and_then(|node| self.hue(node));
-                paths.entry(hue).or_default().push_str(&arc(from, to, radius));
-            }
+            stripes.entry(old_hue).or_default().push_str(&arc(from, to, RADIUS - 6.0));
+            raised.entry(new_hue).or_default().push_str(&arc(from, to, RADIUS + 4.0));
         }
-        for (paths, (class, width)) in paths.iter().zip([("", 4.0), ("rises ", WIDTH - 2.0)]) {
-            for (hue, data) in paths {
-                drawing.stroke(&format!("{class}{}", hue_class(*hue)), width, data);
-            }
+        for (hue, data) in stripes {
+            drawing.stroke(&hue_class(hue), 4.0, &data);
+        }
+        for (hue, data) in raised {
+            drawing.stroke(&format!("rises {}", hue_class(hue)), WIDTH - 2.0, &data);
         }
 
         if indices.len() <= MAX_BEADS {

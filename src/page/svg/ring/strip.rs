@@ -23,14 +23,20 @@ pub(super) struct Column {
     pub(super) nodes: [NodeId; 2],
 }
 
+impl Column {
+    fn moves(&self) -> bool {
+        self.nodes[0] != self.nodes[1]
+    }
+}
+
 impl Strip {
     /// Takes four ranges of the ring, around one that gets a new primary.
     pub fn on_ring(dials: &[Dial; 2]) -> Option<Strip> {
         let larger = dials.iter().max_by_key(|dial| dial.tokens.len())?;
         let count = larger.tokens.len();
         let column = |index: usize| {
-            let ((from, to), (token, _)) =
-                (larger.range(index % count), larger.tokens[index % count]);
+            let (from, to) = larger.range(index % count);
+            let (token, _) = larger.tokens[index % count];
             Some(Column {
                 size: to - from,
                 nodes: [dials[0].primary(token)?, dials[1].primary(token)?],
@@ -39,17 +45,9 @@ impl Strip {
         let part = |first: usize| {
             (first..first + count.min(RANGES)).map(column).collect::<Option<Vec<Column>>>()
         };
-        let moves = |column: &Column| column.nodes[0] != column.nodes[1];
-        // The best part has one range that moves, no narrow one, and many nodes.
-        let legibility = |columns: &Vec<Column>| {
-            let sizes = || columns.iter().map(|column| column.size);
-            let narrowest = sizes().fold(f64::MAX, f64::min) / sizes().sum::<f64>();
-            let nodes: BTreeSet<_> = columns.iter().flat_map(|column| column.nodes).collect();
-            narrowest + 0.1 * nodes.len() as f64
-                - columns.iter().filter(|column| moves(column)).count() as f64
-        };
 
-        let parts = (0..count).filter_map(part).filter(|columns| columns.get(1).is_some_and(moves));
+        let parts =
+            (0..count).filter_map(part).filter(|columns| columns.get(1).is_some_and(Column::moves));
         let columns = parts.max_by(|one, other| legibility(one).total_cmp(&legibility(other)))?;
         let caption =
             if count <= RANGES { "the ring, unrolled" } else { "a part of the ring, unrolled" };
@@ -89,7 +87,8 @@ impl Strip {
         let scale = STRIP_SIZE.0 / self.columns.iter().map(|column| column.size).sum::<f64>();
         let mut left = 0.0;
         for Column { size, nodes } in &self.columns {
-            let (width, stays) = (size * scale, nodes[0] == nodes[1]);
+            let width = size * scale;
+            let stays = nodes[0] == nodes[1];
             let middle = left + width / 2.0;
             for ((dial, node), top) in dials.iter().zip(nodes).zip([38.0, 74.0]) {
                 let hue = hue_class(dial.hue(*node));
@@ -124,6 +123,16 @@ impl Strip {
         }
         drawing
     }
+}
+
+/// Scores a part of the ring. The best part has one range that moves, no narrow one, and many
+/// nodes.
+fn legibility(columns: &[Column]) -> f64 {
+    let sizes = || columns.iter().map(|column| column.size);
+    let narrowest = sizes().fold(f64::MAX, f64::min) / sizes().sum::<f64>();
+    let nodes: BTreeSet<_> = columns.iter().flat_map(|column| column.nodes).collect();
+    let moving = columns.iter().filter(|column| column.moves()).count();
+    narrowest + 0.1 * nodes.len() as f64 - moving as f64
 }
 
 pub const STRIP_SIZE: (f64, f64) = (240.0, 116.0);

@@ -39,7 +39,8 @@ fn nodes_keep_their_hues() {
 fn larger_sample_drops_no_key_by_chance() {
     let [few, many] = [3_000, 3_500].map(|count| KeySample::new(&keys(count)));
     assert_eq!((few.zeros, many.zeros), (1, 1));
-    assert!(few.keys.is_subset(&many.keys) && (1_400..1_600).contains(&few.keys.len()));
+    assert!(few.keys.is_subset(&many.keys));
+    assert!((1_400..1_600).contains(&few.keys.len()));
 }
 
 #[test]
@@ -50,9 +51,10 @@ fn walk_skips_nodes_that_it_has_met() {
         walk.replicas,
         [("node5".to_owned(), 5), ("node1".to_owned(), 1), ("node2".to_owned(), 2)]
     );
+
     let labels =
         walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
-    assert_eq!(labels.into_iter().collect::<Vec<_>>(), ["1st", "2nd", "skip", "3rd"]);
+    assert_eq!(labels.collect::<Vec<_>>(), ["1st", "2nd", "skip", "3rd"]);
 }
 
 #[test]
@@ -64,6 +66,7 @@ fn strips_show_the_hashes_that_move() {
             columns.iter().map(|column| column.nodes[row].0.to_string()).collect::<String>()
         })
     };
+
     assert_eq!(rows(Strip::by_modulo([&three, &four])), ["123123123123", "123412341234"]);
 
     let [before, after] =
@@ -101,10 +104,8 @@ proptest! {
         let walk = walk::draw(&dial, &Key::new(key).unwrap());
         prop_assert_eq!(walk.replicas.len(), vnodes.len().min(replicas.into()));
         let all = [dial.arcs().svg, dial.dots(&KeySample::new(&keys(12))), walk.svg].concat();
-        prop_assert!(
-            all.len() < 100_000 && !all.contains("NaN") && !all.contains("\"inf"),
-            "{}",
-            all.len()
-        );
+        prop_assert!(all.len() < 100_000, "{}", all.len());
+        prop_assert!(!all.contains("NaN"));
+        prop_assert!(!all.contains("\"inf"));
     }
 }

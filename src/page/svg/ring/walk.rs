@@ -59,7 +59,8 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
     }
 
     let is_magnified = length < 10.0 / 360.0 && (1..=MAX_MAGNIFIED_TOKENS).contains(&stops.len());
-    if stops.len() > if is_magnified { MAX_MAGNIFIED_BEADS } else { MAX_WALK_BEADS } {
+    let max_beads = if is_magnified { MAX_MAGNIFIED_BEADS } else { MAX_WALK_BEADS };
+    if stops.len() > max_beads {
         stops.retain(|stop| stop.rank.is_some());
     }
 
@@ -84,8 +85,11 @@ fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
     for index in (first..dial.tokens.len()).chain(0..first) {
         let Some(next) = replicas.get(found) else { break };
         let (token, node) = dial.tokens[index];
-        let rank = (node == *next).then_some(found);
-        found += usize::from(rank.is_some());
+        let mut rank = None;
+        if node == *next {
+            rank = Some(found);
+            found += 1;
+        }
         stops.push(Stop {
             index,
             node,
@@ -98,14 +102,23 @@ fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
 
 /// Returns `1st`, `2nd` and so on for a rank from 0.
 pub(super) fn ordinal(rank: usize) -> String {
-    format!("{}{}", rank + 1, ["st", "nd", "rd"].get(rank).unwrap_or(&"th"))
+    let suffix = match rank {
+        0 => "st",
+        1 => "nd",
+        2 => "rd",
+        _ => "th",
+    };
+    format!("{}{suffix}", rank + 1)
 }
 
 impl Walker<'_> {
     fn hue(&self, node: NodeId) -> Option<u8> {
-        let by_rank =
-            || self.replicas.iter().position(|replica| *replica == node).map(|rank| rank as u8 + 1);
-        self.dial.hue(node).or_else(by_rank)
+        if let Some(hue) = self.dial.hue(node) {
+            return Some(hue);
+        }
+        // The nodes of a large cluster have no hues, so its replicas are coloured by rank.
+        let rank = self.replicas.iter().position(|replica| *replica == node)?;
+        Some(rank as u8 + 1)
     }
 
     fn label(&mut self, at: (f64, f64), rank: Option<usize>) {
@@ -116,18 +129,21 @@ impl Walker<'_> {
     }
 
     fn along_ring(&mut self) {
-        let (dial, start) = (self.dial, turn(self.key.token()));
+        let dial = self.dial;
+        let start = turn(self.key.token());
         let stops = std::mem::take(&mut self.stops);
         // If every token has a bead, draw the walk's beads on top of them.
         let places = if dial.has_beads() {
-            let all =
-                bead_places(&dial.tokens.iter().map(|(token, _)| turn(*token)).collect::<Vec<_>>());
+            let turns: Vec<f64> = dial.tokens.iter().map(|(token, _)| turn(*token)).collect();
+            let all = bead_places(&turns);
             stops.iter().map(|stop| all[stop.index]).collect()
         } else {
-            bead_places(&stops.iter().map(|stop| start + stop.distance).collect::<Vec<_>>())
+            let turns: Vec<f64> = stops.iter().map(|stop| start + stop.distance).collect();
+            bead_places(&turns)
         };
         for (stop, place) in stops.iter().zip(places) {
-            let (hue, (from, to)) = (self.hue(stop.node), dial.range(stop.index));
+            let hue = self.hue(stop.node);
+            let (from, to) = dial.range(stop.index);
             self.drawing.stroke(&hue_class(hue), WIDTH, &arc(from, to, RADIUS));
             bead_on_stalk(
                 &mut self.drawing,
@@ -141,7 +157,9 @@ impl Walker<'_> {
             self.label((x * 1.035, y), stop.rank);
         }
 
-        let (end, tip) = (start + self.length, 9.0 / (TAU * ARROW_RADIUS));
+        // Draw the arrow from the key to its last replica.
+        let end = start + self.length;
+        let tip = 9.0 / (TAU * ARROW_RADIUS);
         let head = [
             polar(end, ARROW_RADIUS),
             polar(end - tip, ARROW_RADIUS - 4.5),
@@ -161,6 +179,8 @@ impl Walker<'_> {
     fn magnify(&mut self) {
         let start = turn(self.key.token());
         let scale = (LENS_END - LENS_START) / self.length.max(1e-12);
+
+        // Frame the walk on the ring, and connect the frame to the lens.
         let cone = [
             polar(start - 0.05, LENS),
             polar(start, RADIUS),
@@ -175,13 +195,13 @@ impl Walker<'_> {
         self.drawing.circle((0.0, 0.0), LENS, "outline ink");
         self.band(scale);
 
+        // Tokens may be close together, so spread the beads out and tie each to its token.
         let stops = std::mem::take(&mut self.stops);
         let tokens: Vec<f64> =
             stops.iter().map(|stop| LENS_START + stop.distance * scale).collect();
         let gap = BEAD_GAP.min(2.0 * LENS_BEADS / (stops.len() - 1) as f64);
-        for ((stop, token), x) in
-            stops.iter().zip(&tokens).zip(spread(&tokens, gap, -LENS_BEADS, LENS_BEADS))
-        {
+        let beads = spread(&tokens, gap, -LENS_BEADS, LENS_BEADS);
+        for ((stop, token), x) in stops.iter().zip(&tokens).zip(beads) {
             let hue = self.hue(stop.node);
             self.drawing.stroke(
                 &hue_class(hue),
@@ -192,6 +212,7 @@ impl Walker<'_> {
             self.label((x, -43.0), stop.rank);
         }
 
+        // Draw the arrow from the key to its last replica, and the captions.
         self.drawing.stroke("ink", 2.0, &line(&[(LENS_START, 32.0), (LENS_END - 8.0, 32.0)]));
         self.drawing
             .polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
@@ -208,10 +229,11 @@ impl Walker<'_> {
 
     /// Draws the ranges that the lens shows. `scale` is in units per turn.
     fn band(&mut self, scale: f64) {
-        let (tokens, edge) = (&self.dial.tokens, LENS - 3.0);
-        let left = Token(
-            self.key.token().0.wrapping_sub(((LENS_START + edge) / scale * u64::MAX as f64) as u64),
-        );
+        let tokens = &self.dial.tokens;
+        let edge = LENS - 3.0;
+        // The band begins at the left edge of the lens, some hashes before the key.
+        let hashes_before = ((LENS_START + edge) / scale * u64::MAX as f64) as u64;
+        let left = Token(self.key.token().0.wrapping_sub(hashes_before));
         let first = tokens.partition_point(|(token, _)| *token < left);
         let mut from = -edge;
         // The ring may have only one token, whose range then comes twice.

@@ -40,8 +40,13 @@ fn faults_and_requests_lie_at_their_times() {
             line.contains(color) && line.starts_with(&format!("<path d=\"M{:.1} ", x(second)))
         })
     };
-    assert!(begins_at(DONE, 0.0) && begins_at(SHADE, 2.0) && begins_at(FAILED, 3.0), "{svg}");
-    assert!(begins_at(INDETERMINATE, 6.0) && svg.contains(&format!("H{:.1}V", x(4.0))), "{svg}");
+
+    assert!(begins_at(DONE, 0.0), "{svg}");
+    assert!(begins_at(SHADE, 2.0), "{svg}");
+    assert!(begins_at(FAILED, 3.0), "{svg}");
+    assert!(begins_at(INDETERMINATE, 6.0), "{svg}");
+    assert!(svg.contains(&format!("H{:.1}V", x(4.0))), "{svg}");
+
     for text in [
         "n2 &lt;down&gt;",
         "n2: 0 done, 1 failed, 1 indeterminate",
@@ -65,16 +70,24 @@ fn long_history_gives_small_picture() {
     let faults =
         (0..2_000).map(|number| fault(&format!("n{number}"), number * 10, number * 10 + 2));
     let svg = drawn(writes.collect(), faults.collect());
+
     assert!(svg.len() < 30_000, "{} bytes", svg.len());
-    assert!(svg.contains("1,984 other faults") && svg.contains("other nodes: 1,988 done"), "{svg}");
+    assert!(svg.contains("1,984 other faults"), "{svg}");
+    assert!(svg.contains("other nodes: 1,988 done"), "{svg}");
 }
 
 #[test]
 fn any_times_give_an_axis() {
     let late = drawn(vec![write(86_400_123, "n1", OpStatus::Ok)], Vec::new());
-    assert!(late.contains("seconds after 86,400 s") && late.contains(">0.123"), "{late}");
+    assert!(late.contains("seconds after 86,400 s"), "{late}");
+    assert!(late.contains(">0.123"), "{late}");
+
     let instant =
         drawn(vec![RecordedOp { end: at(7), ..write(7, "n1", OpStatus::Ok) }], Vec::new());
-    assert!([late, instant].iter().all(|svg| !svg.contains("NaN") && !svg.contains("inf")));
+    for svg in [late, instant] {
+        assert!(!svg.contains("NaN"), "{svg}");
+        assert!(!svg.contains("inf"), "{svg}");
+    }
+
     assert!(timeline(&RecordedHistory::default(), &[]).is_none());
 }

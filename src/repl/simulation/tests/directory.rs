@@ -331,10 +331,8 @@ fn crash_at_any_step_leaves_the_old_state_or_the_new() {
 
             let (mut world, _) = open(folder.path());
             let state = (world.cluster().inspect().count(), world.cluster().config().sync);
-            assert!(
-                world.run("check").unwrap().ok() && (state == new || !is_acknowledged),
-                "{line}: step {step}"
-            );
+            assert!(world.run("check").unwrap().ok(), "{line}: step {step}");
+            assert!(state == new || !is_acknowledged, "{line}: step {step}");
             states.push(state);
             if !disk.faults.crashed() {
                 break;
