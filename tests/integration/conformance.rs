@@ -178,10 +178,8 @@ fn assert_runs_transactions(backend: &mut impl Backend) {
     ];
     for (line, expected) in script {
         let answer = run(backend, line).unwrap_or_else(|error| error.to_string());
-        assert!(
-            answer.contains(expected) && answer.contains("KV-E") == expected.contains("KV-E"),
-            "{line}: {answer}"
-        );
+        assert!(answer.contains(expected), "{line}: {answer}");
+        assert!(answer.contains("KV-E") == expected.contains("KV-E"), "{line}: {answer}");
     }
 }
 

@@ -281,12 +281,8 @@ fn steps_of_a_refused_transaction_do_not_run() {
     assert_eq!(run.codes(), ["KV-E147", "KV-E141", "KV-E147", "KV-E141", "KV-E141", "KV-E147"]);
     let hint =
         |error: usize| run.errors[error]["message"].as_str().unwrap().rsplit_once("; ").unwrap().1;
-    assert!(
-        hint(3).starts_with("run `abort`, then use `put KEY VALUE --if")
-            && hint(4).starts_with("use `put KEY VALUE --if"),
-        "{:?}",
-        run.errors
-    );
+    assert!(hint(3).starts_with("run `abort`, then use `put KEY VALUE --if"), "{:?}", run.errors);
+    assert!(hint(4).starts_with("use `put KEY VALUE --if"), "{:?}", run.errors);
     assert_eq!(run.last("get")["value"], "1");
 }
 
@@ -333,10 +329,8 @@ fn e149_missing_program_names_its_package() {
         .env("PATH", "")
         .output();
     let stderr = text(&output.unwrap().stderr);
-    assert!(
-        stderr.contains("KV-E149") && stderr.contains("sudo apt install etcd-server"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("KV-E149"), "{stderr}");
+    assert!(stderr.contains("sudo apt install etcd-server"), "{stderr}");
 }
 
 #[test]
@@ -353,10 +347,8 @@ fn comparison_goes_on_without_a_missing_engine() {
             table.contains("etcd is left out: the program `etcd` is not in the PATH"),
             "{printed}"
         );
-        assert!(
-            output.status.code() == Some(1) && text(&output.stderr).contains("apt install"),
-            "{output:?}"
-        );
+        assert!(output.status.code() == Some(1), "{output:?}");
+        assert!(text(&output.stderr).contains("apt install"), "{output:?}");
     }
 }
 

@@ -217,7 +217,8 @@ fn copied_directory_cannot_start_duplicate_node() {
     };
     copied(&world, &world);
     let refused = world.refused(copy, &["--id", &name]);
-    assert!(refused.contains("KV-E148") && refused.contains(&nodes[1].address()), "{refused}");
+    assert!(refused.contains("KV-E148"), "{refused}");
+    assert!(refused.contains(&nodes[1].address()), "{refused}");
     // Nor where only the others know that it has moved.
     world.kill(nodes[1]);
     std::fs::remove_dir_all(world.directory(copy)).unwrap();
@@ -229,7 +230,8 @@ fn copied_directory_cannot_start_duplicate_node() {
         (ring["members"][1]["address"] == moved.address()).then_some(())
     });
     let refused = world.refused(copy, &["--id", &name]);
-    assert!(refused.contains("KV-E148") && refused.contains(&moved.address()), "{refused}");
+    assert!(refused.contains("KV-E148"), "{refused}");
+    assert!(refused.contains(&moved.address()), "{refused}");
     // Nor where it starts a moment earlier.
     world.kill(moved);
     let elsewhere = World::new();
@@ -240,7 +242,8 @@ fn copied_directory_cannot_start_duplicate_node() {
         world.start_again(moved);
         refused.join().unwrap()
     });
-    assert!(refused.contains("KV-E148") && refused.contains(&moved.address()), "{refused}");
+    assert!(refused.contains("KV-E148"), "{refused}");
+    assert!(refused.contains(&moved.address()), "{refused}");
 }
 
 #[test]
@@ -250,7 +253,8 @@ fn member_cannot_join_another_cluster() {
     world.terminate(node);
     world.await_exit(node);
     let refused = world.refused(node.port, &["--join", &other.address()]);
-    assert!(refused.contains("KV-E140") && refused.contains("another cluster"), "{refused}");
+    assert!(refused.contains("KV-E140"), "{refused}");
+    assert!(refused.contains("another cluster"), "{refused}");
     world.restart(node);
 }
 
@@ -267,7 +271,8 @@ fn join_with_foreign_address_is_refused() {
         let (status, body) = world::Client::new()
             .ask(node, "POST", "/peer/join", join.to_string().as_bytes())
             .unwrap();
-        assert!(status == 400 && body.contains("127.0.0.1:PORT"), "{status} {body}");
+        assert!(status == 400, "{status} {body}");
+        assert!(body.contains("127.0.0.1:PORT"), "{status} {body}");
     }
     let saved = std::fs::read_to_string(world.directory(node.port).join("PEERS")).unwrap();
     assert_eq!(saved.lines().count(), 1, "{saved}");
@@ -456,7 +461,8 @@ fn full_disk_restart_is_read_only() {
     assert_eq!(put(node, "pear", &"green".repeat(10_000)), 507);
     world.says(node, "not serving: KV-E120 the disk is full");
     let (status, reason) = world::Client::new().ask(node, "GET", "/healthz", b"").unwrap();
-    assert!(status == 503 && reason.contains("KV-E120"), "{status} {reason}");
+    assert!(status == 503, "{status} {reason}");
+    assert!(reason.contains("KV-E120"), "{status} {reason}");
     world.kill(node);
 
     world.start(node, &[]);

@@ -322,7 +322,8 @@ impl Expected {
         let (store, restored) = open(Arc::new(later), options.clone()).unwrap();
         assert_eq!((restored.wal.last_sequence, restored.wal.torn), (last, None), "{story}");
         assert_eq!(State::new(&store, restored), *expected, "{story}: found, and lost again");
-        assert!(do_to(&store, Deed::Put(99, 99)).is_ok() && store.sync().is_ok(), "{story}");
+        assert!(do_to(&store, Deed::Put(99, 99)).is_ok(), "{story}");
+        assert!(store.sync().is_ok(), "{story}");
         assert_eq!(store.peek(&key(99)).unwrap(), Some(entry(99)), "{story}");
     }
 }

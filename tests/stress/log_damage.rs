@@ -20,7 +20,9 @@ fn damaged_log_is_refused_or_truncated() {
     let row = Row::begin("log damage");
     let mut all = Tally::default();
     on_all_cores(wals, damage_everywhere).iter().for_each(|tally| all.add(tally));
-    assert!(all.refused > 0 && all.cut > 0 && all.compacted_cuts > 0);
+    assert!(all.refused > 0);
+    assert!(all.cut > 0);
+    assert!(all.compacted_cuts > 0);
     let told = format!(
         "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} \
          that a short log cannot tell",

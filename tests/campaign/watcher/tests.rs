@@ -119,14 +119,12 @@ fn discard_all(cluster: &Cluster, node: NodeId) {
 fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
     let watch = watcher_of(&cluster).unwrap();
-    assert!(
-        watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10
-    );
-    assert!(
-        watch.moves.dropped > 5
-            && watch.moves.copied > 5
-            && !cluster.world_view().electing().is_empty()
-    );
+    assert!(watch.elections.promises > 10);
+    assert!(watch.memberships.beliefs > 100);
+    assert!(watch.moves.agreed > 10);
+    assert!(watch.moves.dropped > 5);
+    assert!(watch.moves.copied > 5);
+    assert!(!cluster.world_view().electing().is_empty());
 }
 
 /// Most tests of the cluster ask only `check`, and rely on this.
@@ -240,10 +238,8 @@ fn detects_unnoticed_node_death() {
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
     believe(&mut cluster, &alive);
-    assert!(
-        cluster.world_view().electing().is_empty() && caught(&cluster).is_empty(),
-        "there was no time to see it"
-    );
+    assert!(cluster.world_view().electing().is_empty(), "there was no time to see it");
+    assert!(caught(&cluster).is_empty(), "there was no time to see it");
     cluster.advance(Duration::from_secs(30));
     believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
@@ -421,9 +417,8 @@ fn detects_drop_before_transfer() {
     replica.store().discard(cluster.world_view().topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
     with_watcher(&mut cluster, |watcher, world| watcher.before_request(world, A, &discard));
-    assert!(
-        caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty()
-    );
+    assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3"));
+    assert!(!caught(&cluster).is_empty());
 }
 
 #[test]
@@ -507,9 +502,8 @@ fn election_waits_for_incoming_voters() {
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.restart(&cluster.world_view().label(others[0])).unwrap();
     cluster.advance(ELECTION_BOUND * 3);
-    assert!(
-        cluster.world_view().ready_leader().is_some() && cluster.inspect().ring_change().is_none()
-    );
+    assert!(cluster.world_view().ready_leader().is_some());
+    assert!(cluster.inspect().ring_change().is_none());
 }
 
 /// Once every owner has the tombstone, a power loss may leave no trace of the key.

@@ -53,10 +53,8 @@ fn run_banks(seeds: Range<u64>, transfers: usize) {
         all_answers.iter().any(|answer| answer["command"] == "commit" && answer["writes"] == 2)
     );
     let is_spoiled_by = |code: &str| all_errors.iter().any(|error| is_spoiled_commit(error, code));
-    assert!(
-        is_spoiled_by("KV-E401") && is_spoiled_by("KV-E137"),
-        "no mistake has spoiled a transfer"
-    );
+    assert!(is_spoiled_by("KV-E401"), "no mistake has spoiled a transfer");
+    assert!(is_spoiled_by("KV-E137"), "no mistake has spoiled a transfer");
     assert!(
         is_spoiled_by("KV-E201") || is_spoiled_by("KV-E202"),
         "no fault has spoiled a transfer"

@@ -74,13 +74,14 @@ fn json_has_all_workloads_and_fields() {
         }
         let [rate, p50, p99, p999] =
             ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
-        assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
+        assert!(rate > 0.0, "{row}");
+        assert!(0.0 < p50, "{row}");
+        assert!(p50 <= p99, "{row}");
+        assert!(p99 <= p999, "{row}");
     }
     let notes = text(&output.stderr);
-    assert!(
-        notes.contains("of 5 nodes") && notes.contains(", 3 replicas"),
-        "configuration goes beside the results"
-    );
+    assert!(notes.contains("of 5 nodes"), "configuration goes beside the results");
+    assert!(notes.contains(", 3 replicas"), "configuration goes beside the results");
     assert_left_nothing(folder.path());
 }
 
@@ -145,7 +146,8 @@ fn prompt_uses_current_session_settings() {
     let page = text(&output.stderr);
     let heading = "of 11 nodes in wall-clock time.\n\
                    10,000 keys of 100 bytes, 3 replicas, read quorum 1, write quorum 2, cache off,";
-    assert!(output.status.success() && page.contains(heading), "{page}");
+    assert!(output.status.success(), "{page}");
+    assert!(page.contains(heading), "{page}");
     assert_eq!(workloads(&page), ["write", "read", "mixed"]);
     assert_eq!(page.matches(" 0%\n").count(), 2, "{page}");
 }
@@ -158,10 +160,9 @@ fn prompt_refuses_unusable_settings() {
     ] {
         let output = crate::cli::run("benchmark 1", flags);
         let error = text(&output.stderr);
-        assert!(
-            !output.status.success() && error.contains("KV-E401") && error.contains(problem),
-            "{error}"
-        );
+        assert!(!output.status.success(), "{error}");
+        assert!(error.contains("KV-E401"), "{error}");
+        assert!(error.contains(problem), "{error}");
     }
 }
 
@@ -224,7 +225,9 @@ fn curves_follow_from_the_capacity() {
     );
 
     let p99 = column("--curve load --nodes 1", "p99_us");
-    assert!(p99.is_sorted() && p99[0] < 6_000.0 && p99[7] > 100_000.0, "{p99:?}");
+    assert!(p99.is_sorted(), "{p99:?}");
+    assert!(p99[0] < 6_000.0, "{p99:?}");
+    assert!(p99[7] > 100_000.0, "{p99:?}");
 }
 
 #[test]
@@ -302,7 +305,8 @@ fn missing_tmpdir_exits_1() {
     let output = run(&["write"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let said = text(&output.stderr);
-    assert!(said.contains("missing/kvsim-benchmark-") && said.contains("TMPDIR"), "{said}");
+    assert!(said.contains("missing/kvsim-benchmark-"), "{said}");
+    assert!(said.contains("TMPDIR"), "{said}");
     assert!(said.starts_with("error[KV-E402]"), "{said}");
     let output = run(&["write", "--format", "json"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));

@@ -28,7 +28,8 @@ fn text(bytes: &[u8]) -> String {
 #[test]
 fn output_matches_golden_file() {
     let shown = kvsim(&["--demo"]);
-    assert!(shown.status.success() && shown.stderr.is_empty());
+    assert!(shown.status.success());
+    assert!(shown.stderr.is_empty());
     assert_golden("demo", &text(&shown.stdout));
 }
 
@@ -48,12 +49,10 @@ fn chapters_fit_one_screen() {
     let is_word = |word: &&str| !["·", "o"].contains(word);
     assert!(chapters.concat().split_whitespace().filter(is_word).count() <= 1_150);
     for chapter in chapters {
-        assert!(
-            chapter.trim_end().lines().count() <= 22
-                && chapter.lines().all(|line| line.chars().count() <= 80),
-            "{chapter}"
-        );
-        assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
+        assert!(chapter.trim_end().lines().count() <= 22, "{chapter}");
+        assert!(chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
+        assert!(!chapter.contains("tip:"), "{chapter}");
+        assert!(!chapter.contains("KV-E"), "{chapter}");
     }
 }
 
@@ -132,7 +131,8 @@ fn invalid_arguments_are_rejected() {
     ] {
         let refused = kvsim(flags);
         assert_eq!(refused.status.code(), Some(2), "{flags:?}");
-        assert!(refused.stdout.is_empty() && !refused.stderr.is_empty(), "{flags:?}");
+        assert!(refused.stdout.is_empty(), "{flags:?}");
+        assert!(!refused.stderr.is_empty(), "{flags:?}");
     }
     let refused = kvsim(&["-c", "demo 9"]);
     assert_eq!(refused.status.code(), Some(1));
@@ -147,7 +147,8 @@ fn benchmark_timings_go_to_stderr() {
     assert!(measured.status.success());
     let (results, asides) = (text(&measured.stdout), text(&measured.stderr));
     assert!(results.ends_with(" ms.\n1\n1 key\n"), "{results}");
-    assert!(!results.contains("ops/s") && asides.contains("ops/s"), "{results}{asides}");
+    assert!(!results.contains("ops/s"), "{results}{asides}");
+    assert!(asides.contains("ops/s"), "{results}{asides}");
     let json = kvsim(&["--format", "json", "-c", "benchmark 200"]);
     assert_eq!(text(&json.stdout), "{\"command\":\"benchmark\",\"ok\":true,\"ops\":200}\n");
     assert!(text(&json.stderr).contains("\"ops_per_sec\""));

@@ -74,7 +74,9 @@ fn data_persists_across_sessions() {
         on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(said.starts_with("Simulating 4 nodes, restored with 1 key from d ("), "{said}");
-    assert!(out.starts_with("1\n") && out.contains("(nil)\n") && out.contains("\nx "), "{out}");
+    assert!(out.starts_with("1\n"), "{out}");
+    assert!(out.contains("(nil)\n"), "{out}");
+    assert!(out.contains("\nx "), "{out}");
     let (_, out, _) = on_directory(folder.path(), "get a -q", &[]);
     assert_eq!(out, "3\n", "the newer value wins");
 }
@@ -101,7 +103,8 @@ fn kill_in_long_script_loses_no_answered_put() {
     let answered = 301 + answers.filter(is_put).count();
     let (code, out, said) = on_directory(folder.path(), "count; check", &[]);
     let count: usize = out.split(' ').next().unwrap().replace(',', "").parse().unwrap();
-    assert!(code == Some(0) && count >= answered, "{answered} {out}{said}");
+    assert!(code == Some(0), "{answered} {out}{said}");
+    assert!(count >= answered, "{answered} {out}{said}");
 }
 
 #[test]
@@ -153,7 +156,8 @@ fn conflicting_flag_is_refused() {
     for flags in [["--replicas", "2"], ["--vnodes", "64"], ["--nodes", "5"]] {
         let (code, out, said) = on_directory(folder.path(), "put a 2", &flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{said}");
-        assert!(said.starts_with("error[KV-E140]: ") && said.contains("\nhint: "), "{said}");
+        assert!(said.starts_with("error[KV-E140]: "), "{said}");
+        assert!(said.contains("\nhint: "), "{said}");
         let as_json =
             on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
         assert_eq!(objects(as_json.2.as_bytes())[0]["code"], "KV-E140");
@@ -265,7 +269,8 @@ fn bad_log_is_refused_unchanged() {
         let (exit, out, said) = on_directory(folder.path(), "put a 1", &[]);
         assert_eq!((exit, out.as_str()), (Some(1), ""), "{code}: {said}");
         assert!(said.starts_with(&format!("error[{code}]: ")), "{code}: {said}");
-        assert!(said.lines().count() == 2 && said.contains("\nhint: "), "{said}");
+        assert!(said.lines().count() == 2, "{said}");
+        assert!(said.contains("\nhint: "), "{said}");
         let logs = |image: Vec<(PathBuf, Vec<u8>)>| -> Vec<_> {
             image.into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect()
         };
@@ -327,7 +332,8 @@ fn wiped_node_needs_recover_flag() {
     wipe("node2");
     let (code, _, said) = on_directory(folder.path(), "get a", &[]);
     assert_eq!(code, Some(1));
-    assert!(said.starts_with("error[KV-E102]: ") && said.contains("node2"), "{said}");
+    assert!(said.starts_with("error[KV-E102]: "), "{said}");
+    assert!(said.contains("node2"), "{said}");
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
     assert_eq!(code, Some(0), "{out}{said}");
@@ -454,7 +460,8 @@ fn full_disk_opens_read_only() {
 
     fs::remove_file(folder.join("filler")).expect("room");
     let (code, out, said) = on_directory(folder, "put a 3; get a -q; check", &[]);
-    assert!(code == Some(0) && out.contains("\n3\n"), "{out}{said}");
+    assert!(code == Some(0), "{out}{said}");
+    assert!(out.contains("\n3\n"), "{out}{said}");
 }
 
 #[cfg(target_os = "linux")]
@@ -484,7 +491,8 @@ fn node_of_another_cluster_is_refused() {
     fs::rename(other.path().join("d/node2"), mine.path().join("d/node2")).expect("a move");
     for flags in [&[][..], &["--recover", "prefix"]] {
         let (code, _, said) = on_directory(mine.path(), "count", flags);
-        assert!(code == Some(1) && said.starts_with("error[KV-E105]: node2/"), "{said}");
+        assert!(code == Some(1), "{said}");
+        assert!(said.starts_with("error[KV-E105]: node2/"), "{said}");
     }
     fs::remove_dir_all(mine.path().join("d/node2")).expect("a directory");
     fs::rename(mine.path().join("node2"), mine.path().join("d/node2")).expect("a move");
@@ -533,7 +541,8 @@ fn node_of_a_diverged_copy_is_refused() {
         for flags in [&[][..], &["--recover", "prefix"]] {
             let (code, _, said) = on_directory(mine.path(), "count", flags);
             let start = format!("error[KV-E105]: the log of {node} ");
-            assert!(code == Some(1) && said.starts_with(&start), "{there}: {said}");
+            assert!(code == Some(1), "{there}: {said}");
+            assert!(said.starts_with(&start), "{there}: {said}");
         }
         assert!(files() == before, "{there}: nothing was changed");
         fs::remove_dir_all(&place).expect("the hint");
@@ -570,7 +579,8 @@ fn recovery_moves_a_leftover_aside() {
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node3.1")).expect("the log"), bytes);
     assert!(!folder.path().join("d/_ASIDE.node3.2").exists(), "back makes no second copy");
     let (code, _, said) = on_directory(folder.path(), "addnode node3; check", &[]);
-    assert!(code == Some(0) && !said.contains("note:"), "{said}");
+    assert!(code == Some(0), "{said}");
+    assert!(!said.contains("note:"), "{said}");
 }
 
 #[test]
@@ -604,6 +614,8 @@ fn os_metadata_files_are_ignored() {
     }
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; put b 2; back; removenode node3; check", &[]);
-    assert!(code == Some(0) && out.starts_with("1\n"), "{out}{said}");
-    assert!(folder.path().join("d/.DS_Store").exists() && !folder.path().join("d/node3").exists());
+    assert!(code == Some(0), "{out}{said}");
+    assert!(out.starts_with("1\n"), "{out}{said}");
+    assert!(folder.path().join("d/.DS_Store").exists());
+    assert!(!folder.path().join("d/node3").exists());
 }

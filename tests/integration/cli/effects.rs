@@ -152,5 +152,6 @@ fn clients_name_the_write_backs_of_a_hot_key() {
         let commands = format!("clients --rate 800 --keys {keys} --for 2s; advance 4s");
         text(&crate::cli::run(&commands, &["--capacity", "1000"]).stdout).contains("write-backs")
     };
-    assert!(says(1) && !says(1_000));
+    assert!(says(1));
+    assert!(!says(1_000));
 }

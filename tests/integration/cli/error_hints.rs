@@ -231,11 +231,8 @@ fn e202_commit_can_be_repeated() {
         stderr.contains("t1 may have committed already, and its repeat has failed: no quorum"),
         "{stderr}"
     );
-    assert!(
-        !stderr.contains("nothing was changed")
-            && stderr.contains("no open transaction is called 't1'"),
-        "{stderr}"
-    );
+    assert!(!stderr.contains("nothing was changed"), "{stderr}");
+    assert!(stderr.contains("no open transaction is called 't1'"), "{stderr}");
     assert!(text(&output.stdout).ends_with("\n2\n"), "{}", text(&output.stdout));
 }
 
@@ -323,7 +320,8 @@ fn e137_number_can_be_incremented() {
     store.add_server("a").unwrap();
     store.set("visits", "many").unwrap();
     let error = store.increment("visits", 1).unwrap_err().to_string();
-    assert!(error.starts_with("KV-E137") && error.contains("; set it to an integer"), "{error}");
+    assert!(error.starts_with("KV-E137"), "{error}");
+    assert!(error.contains("; set it to an integer"), "{error}");
     store.set("visits", "1").unwrap();
     assert_eq!(store.increment("visits", 1).unwrap(), 2);
 }
@@ -334,10 +332,8 @@ fn e137_smaller_number_avoids_overflow() {
     store.add_server("a").unwrap();
     store.set("visits", i64::MAX.to_string()).unwrap();
     let error = store.increment("visits", 1).unwrap_err().to_string();
-    assert!(
-        error.starts_with("KV-E137") && error.contains("; set it to another number"),
-        "{error}"
-    );
+    assert!(error.starts_with("KV-E137"), "{error}");
+    assert!(error.contains("; set it to another number"), "{error}");
     store.set("visits", "1").unwrap();
     assert_eq!(store.increment("visits", 1).unwrap(), 2);
 }

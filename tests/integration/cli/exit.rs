@@ -86,10 +86,8 @@ fn wrong_capacity_flags_name_their_range() {
         ("--capacity 9 --engine kvsim", "`--engine` does not take `--capacity`"),
     ] {
         let output = kvsim(temporary().path()).args(arguments.split(' ')).output().unwrap();
-        assert!(
-            output.status.code() == Some(2) && text(&output.stderr).contains(said),
-            "{arguments}: {output:?}"
-        );
+        assert!(output.status.code() == Some(2), "{arguments}: {output:?}");
+        assert!(text(&output.stderr).contains(said), "{arguments}: {output:?}");
     }
 }
 
@@ -410,16 +408,15 @@ fn load_handles_bom_and_crlf() {
     fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n")
         .expect("a file");
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
-    assert!(
-        loaded.contains("Windows line endings") && loaded.contains("\nred\ngreen\napple\npear\n"),
-        "{loaded:?}"
-    );
+    assert!(loaded.contains("Windows line endings"), "{loaded:?}");
+    assert!(loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
     assert_eq!(on("load wide.tsv; count"), "0 keys\n");
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
     assert!(dumped.contains("Dumped 2 keys"), "{dumped}");
     let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
-    assert!(!again.contains("Windows") && again.ends_with("1\r\n2\r\n"), "{again:?}");
+    assert!(!again.contains("Windows"), "{again:?}");
+    assert!(again.ends_with("1\r\n2\r\n"), "{again:?}");
 }
 
 #[test]
@@ -499,10 +496,8 @@ fn error_is_printed_once() {
         let output =
             kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
-        assert!(
-            said.matches("KV-E").count() == 1 && !output.status.success(),
-            "{arguments}: {said}"
-        );
+        assert!(said.matches("KV-E").count() == 1, "{arguments}: {said}");
+        assert!(!output.status.success(), "{arguments}: {said}");
     }
 }
 
@@ -526,7 +521,8 @@ fn argument_error_has_message_and_hint() {
         let said = text(&output.stderr);
         let [what, next] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
         assert!(what.starts_with("error[KV-E401]: "), "{said}");
-        assert!(next.starts_with("hint: ") && next.ends_with(hint), "{said}");
+        assert!(next.starts_with("hint: "), "{said}");
+        assert!(next.ends_with(hint), "{said}");
         assert_eq!(output.status.code(), Some(2));
     }
 }

@@ -64,7 +64,8 @@ fn script_uses_visible_files_nearby() {
                   load data; load ../course/data; dump sub/new; save new.html";
     let output = home.run(&["run", SCRIPT], script);
     assert!(!output.contains("KV-E"), "{output}");
-    assert!(home.path("work/sub/new").exists() && home.path("work/new.html").exists());
+    assert!(home.path("work/sub/new").exists());
+    assert!(home.path("work/new.html").exists());
 }
 
 #[test]
@@ -161,7 +162,8 @@ fn all_script_sources_are_confined() {
         let output = home.run(arguments, script);
         assert_eq!(refusals(&output), 1, "{arguments:?}: {output}");
         let output = home.run(&[arguments, &["--trust"]].concat(), script);
-        assert!(refusals(&output) == 0 && !output.contains("KV-E402"), "{arguments:?}: {output}");
+        assert!(refusals(&output) == 0, "{arguments:?}: {output}");
+        assert!(!output.contains("KV-E402"), "{arguments:?}: {output}");
     }
     home.run(&["--data-dir", "d", "-c", "count"], "");
     let output = home.run(&["run", "--demo", SCRIPT], "dump ../new; dump d/node1/REMOVED\n");
@@ -239,7 +241,8 @@ fn killed_dump_leaves_no_file() {
         env!("CARGO_BIN_EXE_kvsim"),
     ]);
     let output = shell.current_dir(home.path("work")).output().unwrap();
-    assert!(!output.status.success() && text(&output.stdout).contains("20 keys"), "{output:?}");
+    assert!(!output.status.success(), "{output:?}");
+    assert!(text(&output.stdout).contains("20 keys"), "{output:?}");
     assert!(!home.path("work/all").exists());
 }
 
@@ -261,18 +264,15 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
         (output.status.code(), text(&[output.stdout, output.stderr].concat()))
     };
     let (code, said) = dump("1");
-    assert!(
-        code == Some(1) && said.contains("some keys have too few replicas without node1,"),
-        "{said}"
-    );
+    assert!(code == Some(1), "{said}");
+    assert!(said.contains("some keys have too few replicas without node1,"), "{said}");
     assert!(!said.contains("--consistency"), "{said}");
     assert!(!home.path("work/keys.tsv").exists());
 
     let (code, said) = dump("3");
-    assert!(
-        code == Some(0) && said.contains("Dumped 20 keys") && said.contains("note: node1 is down"),
-        "{said}"
-    );
+    assert!(code == Some(0), "{said}");
+    assert!(said.contains("Dumped 20 keys"), "{said}");
+    assert!(said.contains("note: node1 is down"), "{said}");
 }
 
 #[test]
@@ -318,7 +318,8 @@ fn tilde_is_the_home_directory() {
     // The saved script keeps the names as they were typed.
     fs::remove_file(home.path("new.tsv")).unwrap();
     let replay = home.run(&["run", "../new.kvsim", "--trust"], "");
-    assert!(replay.contains("Loaded 1 key") && !replay.contains("KV-E"), "{replay}");
+    assert!(replay.contains("Loaded 1 key"), "{replay}");
+    assert!(!replay.contains("KV-E"), "{replay}");
     assert_eq!(refusals(&home.run(&["run", SCRIPT], "# with: --latency file:~/data")), 1);
 }
 
@@ -377,10 +378,8 @@ fn failed_load_prints_no_answer() {
     fs::write(folder.path().join("rows.tsv"), lines + "no tab\n").unwrap();
     let output =
         kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
-    assert!(
-        output.stdout.is_empty() && text(&output.stderr).contains(r#""lines":1000"#),
-        "{output:?}"
-    );
+    assert!(output.stdout.is_empty(), "{output:?}");
+    assert!(text(&output.stderr).contains(r#""lines":1000"#), "{output:?}");
 }
 
 #[test]

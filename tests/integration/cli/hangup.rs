@@ -21,10 +21,8 @@ fn closed_terminal_stops_a_node_gracefully() {
     let node = start_node("env", folder.path());
     kill_process(Pid::from_child(&node), Signal::HUP).unwrap();
     let output = node.wait_with_output().unwrap();
-    assert!(
-        output.status.success() && text(&output.stderr).contains("its log is synced"),
-        "{output:?}"
-    );
+    assert!(output.status.success(), "{output:?}");
+    assert!(text(&output.stderr).contains("its log is synced"), "{output:?}");
 }
 
 /// No wait could show that a signal has no effect, so this asks the kernel.

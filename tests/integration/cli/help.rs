@@ -147,10 +147,9 @@ fn subcommand_help_hides_unsupported_flags() {
     }
     assert!(!printed("completions --help").contains("--data-dir"));
     let ui = printed("ui --help");
-    assert!(
-        ui.contains("--seed <N>") && !ui.contains("--format") && !ui.contains("--bail"),
-        "{ui}"
-    );
+    assert!(ui.contains("--seed <N>"), "{ui}");
+    assert!(!ui.contains("--format"), "{ui}");
+    assert!(!ui.contains("--bail"), "{ui}");
     assert!(printed("run --help").contains("--bail"));
 }
 
@@ -205,7 +204,8 @@ fn shared_flags_work_before_the_subcommand() {
     std::fs::write(folder.path().join("script"), "nodes\n").expect("a file");
     let arguments = ["--data-dir", "ui", "--bail", "--nodes=2", "run", "script", "--vnodes", "4"];
     let output = kvsim(folder.path()).args(arguments).output().expect("the program");
-    assert!(output.status.success() && text(&output.stderr).contains("2 nodes in "), "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+    assert!(text(&output.stderr).contains("2 nodes in "), "{output:?}");
     assert!(folder.path().join("ui").is_dir());
 }
 
@@ -234,10 +234,8 @@ fn man_pages_cover_program_and_subcommands() {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
     let benchmark = printed("man benchmark");
-    assert!(
-        benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("value\\-size"),
-        "{benchmark}"
-    );
+    assert!(benchmark.contains(".TH kvsim-benchmark 1"), "{benchmark}");
+    assert!(benchmark.contains("value\\-size"), "{benchmark}");
     assert!(!benchmark.contains("max\\-value"), "{benchmark}");
     let unknown =
         kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
@@ -266,7 +264,8 @@ fn shared_flags_have_help_for_their_subcommand() {
     };
     assert!(help("benchmark").contains("Number of nodes [default: 5]"));
     let run = help("run");
-    assert!(run.contains("in a new cluster [default: 3]") && run.contains(".kvsim"), "{run}");
+    assert!(run.contains("in a new cluster [default: 3]"), "{run}");
+    assert!(run.contains(".kvsim"), "{run}");
 }
 
 #[test]
@@ -282,5 +281,6 @@ fn interactive_pipe_drops_no_line() {
     let output =
         kvsim(directory.path()).args(["--interactive", "--ephemeral"]).write_stdin(lines).output();
     let said = text(&output.expect("the program").stdout);
-    assert!(said.contains("is not closed") && said.contains("PUT b = 2"), "{said}");
+    assert!(said.contains("is not closed"), "{said}");
+    assert!(said.contains("PUT b = 2"), "{said}");
 }

@@ -40,10 +40,8 @@ fn interrupted_load_keeps_acknowledged_lines() {
         .strip_prefix("`load` stopped after line ")
         .and_then(|rest| rest.split_once(" (")?.0.replace(',', "").parse().ok())
         .unwrap_or_else(|| panic!("{message}"));
-    assert!(
-        keys >= parsed(&report)["lines"].as_u64().expect("a count") && keys < 200_000,
-        "{message}"
-    );
+    assert!(keys >= parsed(&report)["lines"].as_u64().expect("a count"), "{message}");
+    assert!(keys < 200_000, "{message}");
     let found = kvsim(folder.path())
         .args(["-c", "count; get after; check", "--data-dir", "d", "--format", "json"])
         .output()

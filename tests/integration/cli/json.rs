@@ -35,7 +35,8 @@ fn single_key_command_fields() {
         assert_eq!(object["replicas"].as_array().unwrap().len(), 3);
         assert_eq!(object["needed"], 2);
         let acks = object["acks"].as_array().unwrap();
-        assert!(acks.len() >= 2 && acks.contains(&object["node"]));
+        assert!(acks.len() >= 2);
+        assert!(acks.contains(&object["node"]));
         assert_eq!(object["version"].is_string(), commands != "get a");
         assert!(object["virtual_us"].as_u64().unwrap() > 0);
     }
@@ -126,10 +127,8 @@ fn ring_change_fields() {
 #[test]
 fn figures_of_a_dead_node_are_null() {
     let object = last("put a 1; kill node1; stats");
-    assert!(
-        object["nodes"][0]["keys"].is_null() && object["nodes"][0]["log_bytes"].is_null(),
-        "{object}"
-    );
+    assert!(object["nodes"][0]["keys"].is_null(), "{object}");
+    assert!(object["nodes"][0]["log_bytes"].is_null(), "{object}");
 }
 
 #[test]
@@ -177,7 +176,8 @@ fn leader_and_members_fields() {
     assert_eq!(told[1], (&value!("node2"), &suspect, &node3));
     assert_eq!(told[2], (&node3, &up, &node3));
     let phi = rows[1]["phi"].as_f64().unwrap();
-    assert!(phi >= 8.0 && (phi * 10.0).fract() < 1e-9, "one decimal: {phi}");
+    assert!(phi >= 8.0, "one decimal: {phi}");
+    assert!((phi * 10.0).fract() < 1e-9, "one decimal: {phi}");
 }
 
 #[test]

@@ -55,7 +55,8 @@ fn first_start_is_atomic_under_sigkill() {
         *(if said.contains("3 nodes in d ") { &mut anew } else { &mut whole }) += 1;
         let (code, out, said) = on_directory(folder.path(), "get a -q", &[]);
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-        assert!(said.contains("3 nodes, restored") && said.contains("is saved in d.\n"), "{said}");
+        assert!(said.contains("3 nodes, restored"), "{said}");
+        assert!(said.contains("is saved in d.\n"), "{said}");
     }
     // Which of the two a kill leaves is the machine's choice; the tests of the directory end its
     // start at every step.

@@ -46,7 +46,8 @@ fn answers_and_errors_keep_their_order_in_one_file() {
     command.stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
     let both = fs::read_to_string(folder.path().join("both")).unwrap();
     let (before, after) = both.split_once("KV-E133").unwrap();
-    assert!(before.matches("(nil)\n").count() == 300 && after.ends_with("(nil)\n"), "{both}");
+    assert!(before.matches("(nil)\n").count() == 300, "{both}");
+    assert!(after.ends_with("(nil)\n"), "{both}");
 }
 
 /// A script notices a closed output when it flushes, so the stored keys show where that was.
@@ -122,5 +123,6 @@ fn failed_sync_of_the_timer_ends_a_script_with_bail() {
 
     let output = child.wait_with_output().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.code() == Some(1) && errors.contains("KV-E121"), "{errors}");
+    assert!(output.status.code() == Some(1), "{errors}");
+    assert!(errors.contains("KV-E121"), "{errors}");
 }

@@ -52,7 +52,8 @@ fn existing_node_keeps_its_reserved_name() {
     let commands =
         "kill aux; restart aux; addnode b; plan removenode aux; removenode aux; get apple -q";
     let (code, out, said) = on_directory(folder.path(), commands, &[]);
-    assert!(code == Some(0) && out.ends_with("\nred\n"), "{out}{said}");
+    assert!(code == Some(0), "{out}{said}");
+    assert!(out.ends_with("\nred\n"), "{out}{said}");
 }
 
 #[test]
@@ -64,7 +65,8 @@ fn backslash_path_needs_single_quotes() {
         [r#"load "data\new.tsv""#, r#"dump "data\all.tsv""#, r#"latency "file:data\times""#]
     {
         let (code, _, said) = on_directory(folder.path(), command, &[]);
-        assert!(code != Some(0) && said.contains("single quotes"), "{said}");
+        assert!(code != Some(0), "{said}");
+        assert!(said.contains("single quotes"), "{said}");
     }
     let (_, out, said) = on_directory(folder.path(), r"load 'data\new.tsv'; get apple -q", &[]);
     assert!(out.ends_with("\nred\n"), "{out}{said}");
@@ -80,10 +82,8 @@ fn every_reader_names_utf_16_and_directories() {
         for reader in ["run|@", "lesson|@", "-c|load @", "-c|latency file:@"] {
             let output =
                 kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
-            assert!(
-                !output.status.success() && text(&output.stderr).contains(problem),
-                "{reader}: {output:?}"
-            );
+            assert!(!output.status.success(), "{reader}: {output:?}");
+            assert!(text(&output.stderr).contains(problem), "{reader}: {output:?}");
         }
     }
     let said = text(&kvsim(folder.path()).write_stdin(utf_16).output().unwrap().stderr);

@@ -154,7 +154,8 @@ fn help_wraps_to_terminal_width() {
     let mut terminal = on_terminal(directory.path(), command);
     terminal.send("\n").expect("a key");
     let (help, _) = rest_of(terminal);
-    assert!(help.contains("--nodes") && help.lines().all(|line| line.len() <= 50), "{help}");
+    assert!(help.contains("--nodes"), "{help}");
+    assert!(help.lines().all(|line| line.len() <= 50), "{help}");
 }
 
 #[test]
@@ -258,7 +259,8 @@ fn history_persists_across_sessions() {
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
     let kept = fs::read_to_string(folder.path().join("kvsim/history")).expect("the history");
-    assert!(kept.contains("put first 1") && !kept.contains("secret"), "{kept}");
+    assert!(kept.contains("put first 1"), "{kept}");
+    assert!(!kept.contains("secret"), "{kept}");
 }
 
 #[test]
@@ -511,7 +513,8 @@ fn demo_pauses_after_each_chapter() {
     see(&mut terminal, "--- 7 of 8: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(rest.contains("Node added") && !rest.contains("8 of 8"), "{rest}");
+    assert!(rest.contains("Node added"), "{rest}");
+    assert!(!rest.contains("8 of 8"), "{rest}");
 }
 
 #[test]

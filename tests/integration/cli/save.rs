@@ -156,7 +156,8 @@ fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
         // A merge drops records, and the others keep their numbers.
         let numbers: Vec<_> = records.iter().map(|record| record[0].as_u64().unwrap()).collect();
         if numbers.last().is_some_and(|last| *last > total) {
-            assert!(is_compacted && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
+            assert!(is_compacted, "{records:?}");
+            assert!(numbers.is_sorted_by(|a, b| a < b), "{records:?}");
         } else {
             assert!(
                 numbers.iter().rev().zip(0..).all(|(number, back)| *number == total - back),
@@ -177,7 +178,8 @@ fn recorded_log_reflects_power_loss() {
     };
     let ((written, records), (left, _)) =
         (before("kill node1 --power-loss"), before("restart node1"));
-    assert!(records.len() as u64 == written && left < written, "{left} of {written}");
+    assert!(records.len() as u64 == written, "{left} of {written}");
+    assert!(left < written, "{left} of {written}");
     assert!(output.contains(&format!("{left} records kept")), "{left}: {output}");
     let mut until_answered = events.iter().take_while(|event| event["type"] != "end");
     assert!(
@@ -257,7 +259,8 @@ fn recorded_log_includes_earlier_sessions() {
     run(folder.path(), &["--data-dir", "data", "-c", "save a.html"]);
     let (total, records) =
         log_of(&page_events(&fs::read_to_string(folder.path().join("a.html")).unwrap()));
-    assert!(total > 31 && records.len() == 20, "{total}");
+    assert!(total > 31, "{total}");
+    assert!(records.len() == 20, "{total}");
     for part in [r#""put","1","a""#, r#""delete","","a""#, r#""clock""#] {
         assert!(json!(records).to_string().contains(part), "{records:?}");
     }
@@ -307,10 +310,10 @@ fn outage_has_one_count() {
     let [put, get] = [0, 1].map(|kind| &report["operations"][kind]);
     let [failed, indeterminate] =
         [&get["failed"], &put["indeterminate"]].map(|count| count.as_u64().unwrap());
-    assert!(
-        failed > 0 && indeterminate > 0 && put["failed"] == 0 && get["indeterminate"] == 0,
-        "{report}"
-    );
+    assert!(failed > 0, "{report}");
+    assert!(indeterminate > 0, "{report}");
+    assert!(put["failed"] == 0, "{report}");
+    assert!(get["indeterminate"] == 0, "{report}");
     assert_eq!(report["total"]["failures"], failed + indeterminate);
     assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
 
@@ -384,7 +387,8 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     let preloaded = answers.iter().find_map(|answer| answer["preloaded"].as_u64()).unwrap();
     assert_eq!(counted(&events, "ok"), ok - preloaded);
     assert!(log_of(&events).0 > 100);
-    assert!(of_kind(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
+    assert!(of_kind(&events, "start").count() < 1_000, "{ok}");
+    assert!(ok > 4_000, "{ok}");
     let ops: Vec<_> = of_kind(&events, "start").map(|start| &start["op"]).collect();
     let kept =
         of_kind(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
@@ -418,7 +422,8 @@ fn saved_script_replays_to_same_hash() {
     let shape = ["--seed", "7", "--nodes", "4", "--latency", "uniform:1,3", "--read", "one"];
     for flags in [&[][..], &shape, &["--data-dir", "data"]] {
         let (script, output) = saved("a.kvsim", &[flags, &["-c", &commands]].concat());
-        assert!(!script.contains("# note") && !script.contains("nonsense"), "{script}{output}");
+        assert!(!script.contains("# note"), "{script}{output}");
+        assert!(!script.contains("nonsense"), "{script}{output}");
         let folder = tempdir().unwrap();
         fs::write(folder.path().join("a.kvsim"), &script).unwrap();
         let (again, _) =
@@ -478,7 +483,8 @@ fn session_that_cannot_be_replayed_needs_the_flag() {
             .unwrap()
     };
     let error = text(&run(&[]).stderr);
-    assert!(error.contains("could not be kept") && error.contains("--save FILE"), "{error}");
+    assert!(error.contains("could not be kept"), "{error}");
+    assert!(error.contains("--save FILE"), "{error}");
     assert!(run(&["--save", "b.html"]).status.success());
 }
 
@@ -515,10 +521,9 @@ fn save_rejects_existing_or_invalid_paths() {
         (&["--data-dir", "data", "-c", "dump data/a.tsv"], "inside the data directory"),
     ] {
         let (code, output) = run(folder.path(), arguments);
-        assert!(
-            code == 1 && output.contains(why) && !output.contains("PUT"),
-            "{arguments:?}: {output}"
-        );
+        assert!(code == 1, "{arguments:?}: {output}");
+        assert!(output.contains(why), "{arguments:?}: {output}");
+        assert!(!output.contains("PUT"), "{arguments:?}: {output}");
     }
     assert_eq!(fs::read_to_string(&old).unwrap(), "old");
     assert_eq!(run(folder.path(), &["-c", "save old.html --yes"]).0, 0);
@@ -537,10 +542,9 @@ fn values_are_escaped_in_markup() {
     );
     for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
         let (svg, _) = saved("a.svg", &["-c", commands]);
-        assert!(
-            svg.contains("&lt;b&gt;&amp;") && svg.contains("&lt;i&gt;") && !svg.contains("<i>"),
-            "{svg}"
-        );
+        assert!(svg.contains("&lt;b&gt;&amp;"), "{svg}");
+        assert!(svg.contains("&lt;i&gt;"), "{svg}");
+        assert!(!svg.contains("<i>"), "{svg}");
     }
 }
 
@@ -548,10 +552,8 @@ fn values_are_escaped_in_markup() {
 fn svg_shows_last_explain_or_ring() {
     let (svg, _) =
         saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
-    assert!(
-        svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1,
-        "{svg}"
-    );
+    assert!(svg.contains("<title>put apple = red<"), "{svg}");
+    assert!(svg.matches("put, lost").count() == 1, "{svg}");
     for commands in ["stats", "explain get apple; ring", "explain put a 1; back"] {
         assert!(saved("a.svg", &["-c", commands]).0.contains(">3 nodes, 384 virtual nodes"));
     }
@@ -568,7 +570,8 @@ fn svg_compares_only_with_enough_keys() {
         .contains("was lost with node3")
     );
     let few = svg("fill 20; addnode node4");
-    assert!(few.contains("<title>node4 joins") && !few.contains("hash mod N"));
+    assert!(few.contains("<title>node4 joins"));
+    assert!(!few.contains("hash mod N"));
     assert!(
         svg("fill 20; addnode node4; clear --data --yes; put a 1; addnode node5")
             .contains("<title>5 nodes, 640")
@@ -648,7 +651,8 @@ fn source_runs_in_current_session() {
         "error[KV-E402]: line 1: none",
         "runs on this cluster",
     ] {
-        assert!(code == 1 && output.contains(part), "{part}: {output}");
+        assert!(code == 1, "{part}: {output}");
+        assert!(output.contains(part), "{part}: {output}");
     }
     assert!(
         fs::read_to_string(folder.path().join("b.kvsim"))
@@ -685,11 +689,8 @@ fn save_prefers_session_over_open_lesson() {
 #[test]
 fn saved_lesson_includes_solution_with_note() {
     let (page, output) = saved("a.html", &["lesson", "13"]);
-    assert!(
-        page.contains("milk,tea is hidden by milk,eggs")
-            && output.contains("the page has the solutions"),
-        "{output}"
-    );
+    assert!(page.contains("milk,tea is hidden by milk,eggs"), "{output}");
+    assert!(output.contains("the page has the solutions"), "{output}");
 }
 
 #[cfg(unix)]
@@ -703,7 +704,8 @@ fn overwriting_keeps_links_and_permissions() {
     symlink("file", folder.path().join("a.svg")).unwrap();
     run(folder.path(), &["-c", "save a.svg --yes"]);
     let metadata = file.metadata().unwrap();
-    assert!(metadata.len() > 0 && metadata.permissions().mode() & 0o777 == 0o600);
+    assert!(metadata.len() > 0);
+    assert!(metadata.permissions().mode() & 0o777 == 0o600);
 }
 
 const CURVE: [&str; 5] = ["benchmark", "--curve", "nodes", "--nodes", "1"];
@@ -711,7 +713,8 @@ const CURVE: [&str; 5] = ["benchmark", "--curve", "nodes", "--nodes", "1"];
 #[test]
 fn curve_is_saved_as_picture_or_page() {
     let (svg, output) = saved("a.svg", &CURVE);
-    assert!(svg.contains("<polyline") && output.contains("Saved a.svg"), "{output}");
+    assert!(svg.contains("<polyline"), "{output}");
+    assert!(output.contains("Saved a.svg"), "{output}");
     assert!(saved("a.html", &CURVE).0.contains(r#""command":"kvsim benchmark --curve nodes"#));
 }
 
@@ -727,7 +730,8 @@ fn save_path_is_checked_before_curve() {
         ("data/a.svg", "inside the data directory"),
     ] {
         let (_, output) = run(folder.path(), &[&CURVE[..], &["--save", name]].concat());
-        assert!(output.contains(why) && !output.contains('┤'), "{output}");
+        assert!(output.contains(why), "{output}");
+        assert!(!output.contains('┤'), "{output}");
     }
     assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
 }

@@ -113,7 +113,8 @@ fn scripts_start_with_comment() {
     assert!(!scripts().is_empty());
     for script in scripts() {
         let text = fs::read_to_string(&script).expect("a script");
-        assert!(text.starts_with("# ") && text.len() > 40, "{}", script.display());
+        assert!(text.starts_with("# "), "{}", script.display());
+        assert!(text.len() > 40, "{}", script.display());
     }
 }
 

@@ -107,10 +107,8 @@ fn power_loss_follows_the_sync_policy() {
 #[test]
 fn sync_always_is_not_advised_twice() {
     let output = printed("explain put a 1; log node3", &["--sync", "always"]);
-    assert!(
-        output.contains("only after its sync") && !output.contains("config sync always"),
-        "{output}"
-    );
+    assert!(output.contains("only after its sync"), "{output}");
+    assert!(!output.contains("config sync always"), "{output}");
 }
 
 #[test]
@@ -239,10 +237,8 @@ fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
 fn directory_keeps_its_ring() {
     let folder = tempfile::tempdir().unwrap();
     let output = on_directory(folder.path(), "config vnodes 4; config vnodes", &[]);
-    assert!(
-        output.starts_with("vnodes 128\n") && output.contains("kvsim --ephemeral --vnodes 4"),
-        "{output}"
-    );
+    assert!(output.starts_with("vnodes 128\n"), "{output}");
+    assert!(output.contains("kvsim --ephemeral --vnodes 4"), "{output}");
 }
 
 #[test]
@@ -261,10 +257,8 @@ fn directory_stores_two_settings() {
     // A flag wins even if it names the default, but only for its own session.
     assert!(run("clock", &["--sync", "interval"]).contains("quorum 2, cache-entries 2, seed"));
     let second = run("config timeout; save a.kvsim", &[]);
-    assert!(
-        second.starts_with("timeout 1s") && second.contains(", sync always, cache-entries 2,"),
-        "{second}"
-    );
+    assert!(second.starts_with("timeout 1s"), "{second}");
+    assert!(second.contains(", sync always, cache-entries 2,"), "{second}");
     let replay = kvsim(folder.path()).args(["run", "a.kvsim"]).output().unwrap();
     assert!(text(&replay.stderr).contains(", sync always, cache-entries 2,"));
 
@@ -290,7 +284,8 @@ fn reset_needs_confirmation_and_trust() {
                 .stderr,
         )
     };
-    assert!(script(&[]).contains("--trust") && run("count").starts_with("1 key"));
+    assert!(script(&[]).contains("--trust"));
+    assert!(run("count").starts_with("1 key"));
 
     assert!(script(&["--trust"]).contains("nothing to undo"));
     let after = run("count");

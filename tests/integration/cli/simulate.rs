@@ -108,7 +108,8 @@ fn invalid_arguments_are_rejected() {
     ] {
         let (code, out, said) = simulate(flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{flags}");
-        assert!(said.starts_with("error[KV-E401]: ") && said.contains(why), "{flags}: {said}");
+        assert!(said.starts_with("error[KV-E401]: "), "{flags}: {said}");
+        assert!(said.contains(why), "{flags}: {said}");
     }
 }
 

@@ -54,7 +54,8 @@ fn bad_flag_creates_nothing() {
     ] {
         let folder = tempdir().unwrap();
         let (code, _, said) = on_directory(folder.path(), "put a 1", flags);
-        assert!(code == Some(2) && said.contains(problem), "{flags:?}: {said}");
+        assert!(code == Some(2), "{flags:?}: {said}");
+        assert!(said.contains(problem), "{flags:?}: {said}");
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
     }
 }
@@ -86,7 +87,8 @@ fn flag_must_agree_with_the_directory() {
 
     let (code, _, said) = on_directory(folder.path(), "put a 2", &["--zones", "3"]);
     let message = "`--zones 3` contradicts d, which has 1 node in zone a, 2 nodes in zone b";
-    assert!(code != Some(0) && said.contains(message), "{said}");
+    assert!(code != Some(0), "{said}");
+    assert!(said.contains(message), "{said}");
     assert_eq!(session(folder.path(), "get a", &[])[0]["value"], "1");
 }
 
@@ -194,7 +196,8 @@ fn show_counts_the_keys_that_reads_cannot_get() {
             let (replies, _) = json(&format!("{failure}; {}", reads(level)), &flags);
             100 - replies.iter().filter(|reply| reply["command"] == "get").count()
         });
-        assert!(no_quorum > no_replica && no_replica > 0);
+        assert!(no_quorum > no_replica);
+        assert!(no_replica > 0);
         assert_eq!(
             json(failure, &flags).0[4]["availability"],
             json!({

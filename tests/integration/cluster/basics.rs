@@ -61,7 +61,8 @@ fn put_get_delete() {
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
     assert_eq!(read.repaired, []);
     let deleted = cluster.delete(b"apple", &PLAIN).unwrap();
-    assert!(deleted.existed && deleted.version > written.version);
+    assert!(deleted.existed);
+    assert!(deleted.version > written.version);
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (None, Some(deleted.version)));
     assert!(!cluster.delete(b"apple", &PLAIN).unwrap().existed);
@@ -256,7 +257,8 @@ fn stats_add_up() {
             .iter()
             .all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == NodeState::Up)
     );
-    assert!(stats.cv < 0.5 && stats.max_over_mean < 2.0);
+    assert!(stats.cv < 0.5);
+    assert!(stats.max_over_mean < 2.0);
     assert_eq!((stats.operations.issued, stats.operations.ok), (200, 200));
     let by_node: usize = ["node1", "node2", "node3", "node4"]
         .map(|node| cluster.inspect().keys(Some(node)).unwrap().len())
@@ -300,7 +302,8 @@ fn events_trace_an_operation() {
     let last = cluster.inspect().last_events(1, None, Some("answer")).unwrap();
     assert_eq!(last[0].detail, "ok apple #0");
     let here = cluster.inspect().last_events(5, Some("node2"), None).unwrap();
-    assert!(!here.is_empty() && here.iter().all(|event| event.node.as_deref() == Some("node2")));
+    assert!(!here.is_empty());
+    assert!(here.iter().all(|event| event.node.as_deref() == Some("node2")));
 }
 
 #[test]

@@ -136,10 +136,8 @@ fn hedging_hides_a_slow_replica() {
     };
     let unhedged = p99(UNHEDGED);
     let hedged = p99(HEDGED);
-    assert!(
-        (55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged),
-        "{unhedged} {hedged}"
-    );
+    assert!((55.0..85.0).contains(&unhedged), "{unhedged} {hedged}");
+    assert!((13.0..18.0).contains(&hedged), "{unhedged} {hedged}");
 }
 
 /// Quorum reads keep the nodes 80 % busy. If every read asks its third replica too, that is 120 %.
@@ -152,10 +150,8 @@ fn budget_keeps_hedging_from_collapsing() {
     };
     for hedge in [UNHEDGED, HEDGED] {
         let interval = last_seconds(hedge);
-        assert!(
-            interval.failures == 0 && interval.p99 < Some(Duration::from_millis(45)),
-            "{interval:?}"
-        );
+        assert!(interval.failures == 0, "{interval:?}");
+        assert!(interval.p99 < Some(Duration::from_millis(45)), "{interval:?}");
     }
     let unhedged = run(&mut open(3, exponential(), UNHEDGED), reads(1_200, seconds(25))).total;
     assert!(unhedged.p99 < Some(Duration::from_millis(40)), "{unhedged:?}");
@@ -179,12 +175,9 @@ fn budget_fails_no_read_of_a_dead_replica() {
     cluster.advance(Duration::from_millis(100));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
-    assert!(
-        get.failed + get.indeterminate == 0
-            && get.p95 > Duration::from_millis(10)
-            && get.p99 < Duration::from_millis(25),
-        "{get:?}"
-    );
+    assert!(get.failed + get.indeterminate == 0, "{get:?}");
+    assert!(get.p95 > Duration::from_millis(10), "{get:?}");
+    assert!(get.p99 < Duration::from_millis(25), "{get:?}");
 }
 
 /// Answers are late here although no node is busy: from the start, or since the network has become
@@ -269,10 +262,8 @@ fn every_request_has_one_fate() {
         [queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0),
         "{queues:?}"
     );
-    assert!(
-        (1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued),
-        "{queues:?}"
-    );
+    assert!((1..=51).contains(&queues.lost_by_kill), "{queues:?}");
+    assert!((1..=102).contains(&queues.queued), "{queues:?}");
     assert_eq!(cluster.check().violations, []);
 
     cluster.restart("node2").unwrap();
@@ -350,7 +341,8 @@ fn join_needs_its_bytes_over_the_bandwidth() {
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
     let least = Duration::from_micros(moved * 50_000);
-    assert!(moved > 500 && (least..least * 2).contains(&cluster.now().since(before)), "{moved}");
+    assert!(moved > 500, "{moved}");
+    assert!((least..least * 2).contains(&cluster.now().since(before)), "{moved}");
     assert_sound(&mut cluster);
 }
 
@@ -370,7 +362,8 @@ fn forced_removal_uses_all_donors_at_once() {
     cluster.advance(seconds(10));
     let report = cluster.remove_node("node20", true).unwrap();
     let one_by_one = Duration::from_micros(report.copied * 10_000);
-    assert!(report.copied > 100 && report.took < (one_by_one / 2).into(), "{report:?}");
+    assert!(report.copied > 100, "{report:?}");
+    assert!(report.took < (one_by_one / 2).into(), "{report:?}");
 }
 
 /// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and
@@ -390,7 +383,8 @@ fn join_yields_to_clients() {
     cluster.add_node("node5", 1.0).unwrap();
     assert!(cluster.now().since(before) < seconds(15), "the join ends under the load");
     let total = finish(&mut cluster).total;
-    assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(400)), "{total:?}");
+    assert!(total.failures == 0, "{total:?}");
+    assert!(total.p99 < Some(Duration::from_millis(400)), "{total:?}");
 }
 
 #[test]
@@ -444,9 +438,11 @@ fn late_puts_cause_no_hint_storm() {
     }
 
     let last = finish(&mut cluster).intervals.pop().unwrap();
-    assert!(last.failures == 0 && last.busiest.as_ref().unwrap().utilisation < 0.75, "{last:?}");
+    assert!(last.failures == 0, "{last:?}");
+    assert!(last.busiest.as_ref().unwrap().utilisation < 0.75, "{last:?}");
     let hints = cluster.inspect().metrics().hints;
-    assert!(hints.created > 200 && hints.pending == 0, "{hints:?}");
+    assert!(hints.created > 200, "{hints:?}");
+    assert!(hints.pending == 0, "{hints:?}");
 }
 
 #[test]
@@ -463,7 +459,8 @@ fn hints_yield_to_clients_and_end() {
     let total =
         run(&mut cluster, ClientsOptions { level: Some(Level::All), ..puts(75, seconds(15)) })
             .total;
-    assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(250)), "{total:?}");
+    assert!(total.failures == 0, "{total:?}");
+    assert!(total.p99 < Some(Duration::from_millis(250)), "{total:?}");
     assert_eq!(cluster.inspect().metrics().hints.pending, 0);
 }
 

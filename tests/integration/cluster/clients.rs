@@ -34,7 +34,8 @@ fn ring_changes_fail_no_client_request() {
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     assert_eq!((put.failed, put.indeterminate, get.failed, get.indeterminate), (0, 0, 0, 0));
     // Each client has a request under way all the time, and one takes about a millisecond.
-    assert!(put.ok > 10_000 && get.ok > 10_000, "{report:?}");
+    assert!(put.ok > 10_000, "{report:?}");
+    assert!(get.ok > 10_000, "{report:?}");
     let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.ok, counts.in_flight), (report.preloaded.unwrap() + put.ok + get.ok, 0));
     assert_sound(&mut cluster);
@@ -97,7 +98,9 @@ fn client_outcomes_are_counted() {
     let report = cluster.clients().take_report().unwrap();
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     // What was on its way to a node found none, and was tried again until the time was over.
-    assert!((1..10).contains(&put.indeterminate) && put.failed > 100 && put.ok > 300, "{report:?}");
+    assert!((1..10).contains(&put.indeterminate), "{report:?}");
+    assert!(put.failed > 100, "{report:?}");
+    assert!(put.ok > 300, "{report:?}");
     assert_eq!(get.ok, 0);
     let counts = cluster.inspect().stats().operations;
     assert_eq!(
@@ -214,7 +217,8 @@ fn steady_network_has_no_stall() {
     for latency in [Latency::NETWORK, Latency::Constant { ms: 80.0 }] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
         let report = report_of(&mut cluster, clients(5, 0.5));
-        assert!(report.stall.is_none() && report.operations[0].ok > 0, "{report:?}");
+        assert!(report.stall.is_none(), "{report:?}");
+        assert!(report.operations[0].ok > 0, "{report:?}");
     }
 }
 

@@ -54,16 +54,15 @@ fn first_start_is_crash_atomic() {
                 fill(&mut cluster, 3);
                 cluster.close().unwrap();
                 let (mut cluster, opened) = reopen(&config, &image.after_power_loss());
-                assert!(
-                    !opened.is_new && opened.recovered.len() == 3,
-                    "step {step}, {effect:?}: {opened:?}"
-                );
+                assert!(!opened.is_new, "step {step}, {effect:?}: {opened:?}");
+                assert!(opened.recovered.len() == 3, "step {step}, {effect:?}: {opened:?}");
                 assert_filled(&mut cluster, 3);
                 assert_sound(&mut cluster);
             }
         }
     }
-    assert!(found[0] > 0 && found[1] > 0, "found whole, begun anew: {found:?}");
+    assert!(found[0] > 0, "found whole, begun anew: {found:?}");
+    assert!(found[1] > 0, "found whole, begun anew: {found:?}");
 }
 
 #[test]
@@ -77,13 +76,15 @@ fn data_survives_clean_reopen() {
     let closed_at = cluster.now();
     assert_eq!(cluster.close().unwrap(), 3);
     let (mut cluster, opened) = reopen(&config, &disk);
-    assert!(!opened.is_new && opened.notes.is_empty());
+    assert!(!opened.is_new);
+    assert!(opened.notes.is_empty());
     assert_eq!(opened.recovered.len(), 3);
     assert!(opened.recovered.iter().all(|(_, records)| *records > 20));
     assert!(cluster.now() > closed_at);
     assert_filled(&mut cluster, 20);
     let second = cluster.put(b"k", b"new", &PLAIN).unwrap();
-    assert!(second.version > first.version && second.newer.is_none());
+    assert!(second.version > first.version);
+    assert!(second.newer.is_none());
     assert_eq!(cluster.get(b"k", &at(Level::All)).unwrap().value, Some((*b"new").into()));
     assert_sound(&mut cluster);
 }
@@ -364,11 +365,8 @@ fn restart_detects_missing_log() {
                 cluster.add_node("node4", 1.0).unwrap();
             }
             Ok(report) => {
-                assert!(
-                    recover_prefix && report.notes[0].contains("log of node3 is missing"),
-                    "{:?}",
-                    report.notes
-                );
+                assert!(recover_prefix, "{:?}", report.notes);
+                assert!(report.notes[0].contains("log of node3 is missing"), "{:?}", report.notes);
                 assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
             }
         }
@@ -450,10 +448,8 @@ fn majority_vote_loss_requires_forced_removal() {
     let error = run_line(&mut cluster, "addnode node4").unwrap_err();
     assert_eq!(error.code.unwrap(), "KV-E204");
     let text = error.to_string();
-    assert!(
-        text.contains("node1 and node2 cannot vote") && text.contains("removenode node1 --force"),
-        "{text}"
-    );
+    assert!(text.contains("node1 and node2 cannot vote"), "{text}");
+    assert!(text.contains("removenode node1 --force"), "{text}");
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
     }

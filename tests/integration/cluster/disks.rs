@@ -34,7 +34,8 @@ fn full_disk_is_read_only_until_restart() {
     disk.set_room(Some(0));
     let error = cluster.put(b"new", b"1", &PLAIN).unwrap_err();
     let text = error.to_string();
-    assert!(text.starts_with("KV-E120 ") && !text.contains("timed out"), "{text}");
+    assert!(text.starts_with("KV-E120 "), "{text}");
+    assert!(!text.contains("timed out"), "{text}");
     match error {
         Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());

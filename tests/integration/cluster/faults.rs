@@ -40,7 +40,8 @@ fn only_majority_side_serves_quorum() {
     let report = cluster
         .inject(Fault::Partition { sides: sides("node1 | node2 node3"), is_one_way: false })
         .unwrap();
-    assert!(report.is_on && report.bystanders.is_empty());
+    assert!(report.is_on);
+    assert!(report.bystanders.is_empty());
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
@@ -147,10 +148,8 @@ fn one_way_partition_drops_one_direction() {
         Some(&b"2"[..])
     );
     let cuts = cluster.inspect().last_events(10_000, None, Some("cut")).unwrap();
-    assert!(
-        !cuts.is_empty() && cuts.iter().all(|event| event.node.as_deref() == Some("node2")),
-        "{cuts:?}"
-    );
+    assert!(!cuts.is_empty(), "{cuts:?}");
+    assert!(cuts.iter().all(|event| event.node.as_deref() == Some("node2")), "{cuts:?}");
     assert_eq!(
         cluster.heal_faults(HealScope::All).ended[0].to_string(),
         "partition node1 -> node2"
@@ -207,7 +206,8 @@ fn requests_tolerate_drops_and_duplicates() {
         assert_eq!(cluster.get(key.as_bytes(), &at(Level::All)).unwrap().acks.len(), 3);
     }
     let counts = cluster.inspect().metrics().messages;
-    assert!(counts.dropped > 100 && counts.duplicated > 100, "{counts:?}");
+    assert!(counts.dropped > 100, "{counts:?}");
+    assert!(counts.duplicated > 100, "{counts:?}");
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert_sound(&mut cluster);
@@ -276,11 +276,8 @@ fn requests_to_paused_coordinator_time_out() {
     cluster.pause("node1").unwrap();
     let asked = cluster.now();
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
-    assert!(
-        late.starts_with("KV-E202 ")
-            && late.contains("(node1 was paused while coordinating the request)"),
-        "{late}"
-    );
+    assert!(late.starts_with("KV-E202 "), "{late}");
+    assert!(late.contains("(node1 was paused while coordinating the request)"), "{late}");
     assert_eq!(cluster.now().since(asked), Duration::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
     let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();
@@ -350,11 +347,8 @@ fn ring_change_waits_for_paused_nodes() {
     }
     cluster.advance(Duration::from_secs(60));
     let blocked = text(cluster.repair());
-    assert!(
-        blocked.starts_with("KV-E301 ")
-            && blocked.contains("because node1, node2 and node3 are paused"),
-        "{blocked}"
-    );
+    assert!(blocked.starts_with("KV-E301 "), "{blocked}");
+    assert!(blocked.contains("because node1, node2 and node3 are paused"), "{blocked}");
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(10));
     assert!(cluster.inspect().ring_change().is_none());
@@ -408,11 +402,8 @@ fn disk_faults_need_heal_and_restart() {
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
-    assert!(
-        refused.contains("node1 is out of disk space")
-            && refused.contains("node2 had a disk failure"),
-        "{refused}"
-    );
+    assert!(refused.contains("node1 is out of disk space"), "{refused}");
+    assert!(refused.contains("node2 had a disk failure"), "{refused}");
     let states = |cluster: &Cluster| {
         cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>()
     };

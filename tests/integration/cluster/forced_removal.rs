@@ -58,7 +58,8 @@ fn appoint_without(cluster: &mut Cluster, node: &str) {
         .start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true })
         .unwrap();
     while cluster.world_view().agents().all(|(_, agent)| agent.election().appointment().is_none()) {
-        assert!(cluster.step() && job.poll(cluster).is_pending());
+        assert!(cluster.step());
+        assert!(job.poll(cluster).is_pending());
     }
 }
 
@@ -300,7 +301,8 @@ fn node_that_a_change_gave_up_is_not_started_again() {
     let removal = AdminCommand::RemoveNodes { labels: vec!["node2".to_owned()], force: true };
     let mut job = cluster.start_admin(removal).unwrap();
     while cluster.world_view().topology.stage() == Some(Stage::ReadBoth) {
-        assert!(cluster.step() && job.poll(&mut cluster).is_pending());
+        assert!(cluster.step());
+        assert!(job.poll(&mut cluster).is_pending());
     }
     assert!(matches!(cluster.restart("node2"), Err(Error::NodeGivenUp { .. })));
 }
@@ -419,7 +421,8 @@ fn plan_matches_forced_removal() {
     fill(&mut cluster, 100);
     let labels = killed(&mut cluster, &[2, 5]);
     let plan = cluster.inspect().plan_remove_nodes(&labels).unwrap();
-    assert!(plan.is_forced && !plan.joins);
+    assert!(plan.is_forced);
+    assert!(!plan.joins);
     let report = cluster.remove_nodes(&labels, true).unwrap();
     let figures = |report: &RingChangeReport| {
         (

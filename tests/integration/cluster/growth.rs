@@ -55,11 +55,8 @@ fn scaling_up_and_down_stays_available() {
         clients.finish(&mut cluster);
         assert_sound(&mut cluster);
         clients.judge();
-        assert!(
-            clients.answers["ok"] > 1_000 && clients.answers["KV-E201"] > 50,
-            "{:?}",
-            clients.answers
-        );
+        assert!(clients.answers["ok"] > 1_000, "{:?}", clients.answers);
+        assert!(clients.answers["KV-E201"] > 50, "{:?}", clients.answers);
         assert!(!clients.answers.contains_key("KV-E202"));
         assert_eq!(cluster.inspect().nodes().len(), 1);
     }

@@ -44,13 +44,12 @@ fn plan_predicts_change_without_side_effects() {
         };
         assert_eq!(pairs(planned), pairs(done));
     }
-    assert!(joining.joins && !leaving.joins);
+    assert!(joining.joins);
+    assert!(!leaving.joins);
     let stats = cluster.inspect().stats();
     let after = (stats.cv, stats.max_over_mean);
-    assert!(
-        (leaving.balance_after.0 - after.0).abs() < 1e-9
-            && (leaving.balance_after.1 - after.1).abs() < 1e-9
-    );
+    assert!((leaving.balance_after.0 - after.0).abs() < 1e-9);
+    assert!((leaving.balance_after.1 - after.1).abs() < 1e-9);
 }
 
 /// Without concurrent writes, the plan matches the join for each pair of nodes, in keys and bytes.
@@ -124,7 +123,8 @@ fn plan_lists_shares_before_and_after() {
         let all: f64 = plan.members.iter().map(share).sum();
         assert!((all - 1.0).abs() < 1e-9, "{all}");
     }
-    assert!(plan.members[0].ring == 0.0 && plan.members[0].pending > 0.0);
+    assert!(plan.members[0].ring == 0.0);
+    assert!(plan.members[0].pending > 0.0);
     let plan = cluster.inspect().plan_remove_nodes(&["node3"]).unwrap();
     assert_eq!((plan.members[2].status.name(), plan.members[2].pending), ("leaving", 0.0));
 }
@@ -157,7 +157,8 @@ fn ownership_sums_to_replica_count() {
         .owners
         .iter()
         .fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
-    assert!((primary - 1.0).abs() < 1e-9 && (effective - 3.0).abs() < 1e-9);
+    assert!((primary - 1.0).abs() < 1e-9);
+    assert!((effective - 3.0).abs() < 1e-9);
     assert_eq!(
         ring.tokens.len(),
         ring.owners.iter().map(|owner| usize::from(owner.tokens)).sum::<usize>()
@@ -168,10 +169,8 @@ fn ownership_sums_to_replica_count() {
     assert_eq!(token.replicas, placement.replicas);
     cluster.kill("node3").unwrap();
     let status = cluster.status_reports().unwrap();
-    assert!(
-        status[2].node.state == NodeState::Down
-            && (status[2].owns - cluster.ring_report().owners[2].effective).abs() < 1e-9
-    );
+    assert!(status[2].node.state == NodeState::Down);
+    assert!((status[2].owns - cluster.ring_report().owners[2].effective).abs() < 1e-9);
 }
 
 #[test]
@@ -200,21 +199,18 @@ fn metrics_count_outcomes_per_operation() {
         told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));
     for kind in &metrics.operations {
-        assert!(
-            Duration::ZERO < kind.p50
-                && kind.p50 <= kind.p95
-                && kind.p95 <= kind.p99
-                && kind.p99 <= kind.max,
-            "{kind:?}"
-        );
+        assert!(Duration::ZERO < kind.p50, "{kind:?}");
+        assert!(kind.p50 <= kind.p95, "{kind:?}");
+        assert!(kind.p95 <= kind.p99, "{kind:?}");
+        assert!(kind.p99 <= kind.max, "{kind:?}");
     }
     // Three digits of it are kept.
     let deleted = metrics.operations[2];
     assert!(
-        deleted.mean.as_micros().abs_diff(took.as_micros()) * 1_000 <= took.as_micros()
-            && deleted.max >= took,
+        deleted.mean.as_micros().abs_diff(took.as_micros()) * 1_000 <= took.as_micros(),
         "{deleted:?} {took:?}"
     );
+    assert!(deleted.max >= took, "{deleted:?} {took:?}");
     let messages = metrics.messages;
     assert_eq!(messages.sent, messages.delivered + messages.dropped + messages.in_flight);
 }

@@ -182,10 +182,8 @@ impl Prompt {
     fn repeat_commit(&mut self, hint: &str) {
         assert!(hint.contains("repeat it with `commit t1`"), "{hint}");
         if let Err(error) = self.run("commit t1 --via node2") {
-            assert!(
-                error.is_indeterminate && error.message.contains("may have committed already"),
-                "{error}"
-            );
+            assert!(error.is_indeterminate, "{error}");
+            assert!(error.message.contains("may have committed already"), "{error}");
             assert!(!error.says_unchanged, "{error}");
         }
     }

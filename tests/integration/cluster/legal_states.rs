@@ -44,7 +44,8 @@ fn recovering(seed: u64) -> ClusterConfig {
 fn play_until(cluster: &mut Cluster, holds: impl Fn(&WorldView) -> bool) {
     let deadline = cluster.now() + Duration::from_secs(20);
     while !holds(&cluster.world_view()) {
-        assert!(cluster.step() && cluster.now() < deadline, "the situation does not arise");
+        assert!(cluster.step(), "the situation does not arise");
+        assert!(cluster.now() < deadline, "the situation does not arise");
     }
 }
 
@@ -280,7 +281,8 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
         drop(cluster.start_get(KEY, &via(&survivor, Level::Quorum)));
         cluster.advance(Duration::from_micros(250));
     }
-    assert!(missed[0] > 0 && missed[1] > 0, "{missed:?}");
+    assert!(missed[0] > 0, "{missed:?}");
+    assert!(missed[1] > 0, "{missed:?}");
     assert_eq!(cluster.check().violations, []);
 }
 

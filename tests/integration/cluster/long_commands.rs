@@ -74,10 +74,9 @@ fn check_reports_each_log_and_stops() {
 fn join_and_dump_report_progress() {
     let mut cluster = filled(2_500, 1);
     let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
-    assert!(
-        result.is_ok() && reports.is_sorted() && reports.first() < reports.last(),
-        "{reports:?}"
-    );
+    assert!(result.is_ok(), "{reports:?}");
+    assert!(reports.is_sorted(), "{reports:?}");
+    assert!(reports.first() < reports.last(), "{reports:?}");
 
     let directory = tempfile::tempdir().unwrap();
     let dump = Command::Bulk(BulkCommand::Dump {

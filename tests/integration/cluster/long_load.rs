@@ -70,7 +70,8 @@ fn failure_names_the_last_line_sent() {
 
     let keys = cluster.inspect().keys(None).unwrap();
     let is_stored = |line: u64| keys.contains(&line.to_string().into_bytes());
-    assert!((1..line).all(is_stored) && !(last_sent + 1..=3_000).any(is_stored));
+    assert!((1..line).all(is_stored));
+    assert!(!(last_sent + 1..=3_000).any(is_stored));
     assert_eq!(cluster.inspect().stats().operations.in_flight, 0);
 }
 
@@ -81,10 +82,8 @@ fn lines_of_one_key_do_not_overlap() {
     let rest: String = (1..=200).map(|number| format!("hot\t{number}\n")).collect();
     let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);
     let error = result.unwrap_err().to_string();
-    assert!(
-        error.contains("line 201 has no tab") && error.contains("so only 1 key was loaded"),
-        "{error}"
-    );
+    assert!(error.contains("line 201 has no tab"), "{error}");
+    assert!(error.contains("so only 1 key was loaded"), "{error}");
     assert!(took > Duration::from_millis(100));
     assert_eq!(
         cluster.get(b"hot", &RequestOptions::default()).unwrap().value.as_deref(),

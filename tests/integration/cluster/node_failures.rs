@@ -66,7 +66,8 @@ fn restarted_node_recovers_and_catches_up() {
     // Until its deadline the coordinator sends it again.
     cluster.advance(Duration::SECOND);
     let report = cluster.restart("node2").unwrap();
-    assert!(report.records >= 10 && report.notes.is_empty(), "{report:?}");
+    assert!(report.records >= 10, "{report:?}");
+    assert!(report.notes.is_empty(), "{report:?}");
     let via = RequestOptions {
         via: Some("node2".to_owned()),
         level: Some(Level::Quorum),
@@ -94,7 +95,8 @@ fn read_repair_spreads_minority_write() {
     cluster.restart("node2").unwrap();
     let read = cluster.get(b"key", &at(Level::All)).unwrap();
     assert_eq!(read.value, Some((*b"alone").into()));
-    assert!(!read.repaired.is_empty() && !read.repaired.contains(&"node3".into()), "{read:?}");
+    assert!(!read.repaired.is_empty(), "{read:?}");
+    assert!(!read.repaired.contains(&"node3".into()), "{read:?}");
     cluster.kill("node3").unwrap();
     assert_eq!(cluster.get(b"key", &PLAIN).unwrap().value, Some((*b"alone").into()));
     assert_sound(&mut cluster);
@@ -459,10 +461,8 @@ fn restart_reports_blocking_ring_change() {
         // Once a majority is back all goes on, and everybody serves.
         assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
         assert_eq!(cluster.inspect().ring_change(), None);
-        assert!(
-            cluster.get(b"key1", &via("node3")).is_ok()
-                && cluster.get(b"key1", &via("node1")).is_ok()
-        );
+        assert!(cluster.get(b"key1", &via("node3")).is_ok());
+        assert!(cluster.get(b"key1", &via("node1")).is_ok());
         cluster.restart("node2").unwrap();
         assert_eq!(cluster.inspect().nodes().len(), 3);
         assert_filled(&mut cluster, 40);
@@ -496,11 +496,8 @@ fn phi_threshold_scales_detection_time() {
         suspicions.first().unwrap().at.since(killed)
     };
     let (usual, strict) = (suspected(8.0), suspected(16.0));
-    assert!(
-        strict.as_micros() > usual.as_micros() * 3 / 2
-            && strict.as_micros() < usual.as_micros() * 5 / 2,
-        "{usual:?}, {strict:?}"
-    );
+    assert!(strict.as_micros() > usual.as_micros() * 3 / 2, "{usual:?}, {strict:?}");
+    assert!(strict.as_micros() < usual.as_micros() * 5 / 2, "{usual:?}, {strict:?}");
 }
 
 /// The leader starts a handoff only for a node that it can reach.

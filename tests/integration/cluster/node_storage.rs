@@ -65,15 +65,10 @@ fn power_loss_takes_only_unsynced_records() {
 
         let after = whole_log(&cluster);
         let loss = after.loss.clone().unwrap();
-        assert!(
-            after.state == kvsim_sim::api::NodeState::Down
-                && after.progress.synced == after.progress.appended,
-            "seed {seed}"
-        );
-        assert!(
-            loss.after >= before.progress.synced && loss.count == loss.records.len() as u64,
-            "seed {seed}"
-        );
+        assert!(after.state == kvsim_sim::api::NodeState::Down, "seed {seed}");
+        assert!(after.progress.synced == after.progress.appended, "seed {seed}");
+        assert!(loss.after >= before.progress.synced, "seed {seed}");
+        assert!(loss.count == loss.records.len() as u64, "seed {seed}");
         assert_eq!(
             [records(&after), loss.records.clone()].concat(),
             records(&before),
@@ -91,7 +86,8 @@ fn power_loss_takes_only_unsynced_records() {
             "seed {seed}"
         );
     }
-    assert!(took_all > 0 && took_some > 0, "{took_all} and {took_some}");
+    assert!(took_all > 0, "{took_all} and {took_some}");
+    assert!(took_some > 0, "{took_all} and {took_some}");
 }
 
 #[test]
@@ -112,7 +108,8 @@ fn kill_takes_only_unwritten_records() {
         unwritten += before.appended - before.written;
         unsynced += before.written - before.synced;
     }
-    assert!(unwritten > 0 && unsynced > 0, "{unwritten} and {unsynced}");
+    assert!(unwritten > 0, "{unwritten} and {unsynced}");
+    assert!(unsynced > 0, "{unwritten} and {unsynced}");
 }
 
 #[test]
@@ -328,7 +325,8 @@ fn long_keys_fit_the_window() {
             let style = TextStyle { terminal: true, color: false, width };
             let text = String::from_utf8(render_text(&response, style)).unwrap();
             assert!(text.lines().all(|line| console::measure_text_width(line) <= width), "{text}");
-            assert!(!text.contains('\x1b') && (width < 80 || text.lines().count() < 24), "{text}");
+            assert!(!text.contains('\x1b'), "{text}");
+            assert!(width < 80 || text.lines().count() < 24, "{text}");
         }
     }
 }

@@ -74,7 +74,9 @@ fn corrupt_log_is_refused_or_truncated() {
     }
     let refused: u64 =
         codes.iter().filter(|(code, _)| **code != "ok").map(|(_, count)| count).sum();
-    assert!(refused > 5 && codes["ok"] > SEEDS / 2 && codes.contains_key("KV-E101"), "{codes:?}");
+    assert!(refused > 5, "{codes:?}");
+    assert!(codes["ok"] > SEEDS / 2, "{codes:?}");
+    assert!(codes.contains_key("KV-E101"), "{codes:?}");
 }
 
 #[test]
@@ -115,7 +117,8 @@ fn single_power_loss_loses_no_write() {
         assert_sound(&mut cluster);
         assert!(cluster.repair().unwrap().pairs.is_empty());
     }
-    assert!(torn > SEEDS && unsynced > SEEDS, "{torn} {unsynced}: nothing was tried");
+    assert!(torn > SEEDS, "{torn} {unsynced}: nothing was tried");
+    assert!(unsynced > SEEDS, "{torn} {unsynced}: nothing was tried");
 }
 
 /// What a client was told, beside what it wrote.
@@ -195,7 +198,8 @@ fn total_power_loss_reports_exact_losses() {
         assert_eq!(told, missing, "seed {seed}: every loss is accounted for, and nothing else");
         assert!(cluster.repair().unwrap().pairs.is_empty(), "all replicas are equal");
     }
-    assert!(gone > SEEDS && kept > SEEDS, "{gone} gone, {kept} kept: nothing was tried");
+    assert!(gone > SEEDS, "{gone} gone, {kept} kept: nothing was tried");
+    assert!(kept > SEEDS, "{gone} gone, {kept} kept: nothing was tried");
 }
 
 #[test]
@@ -260,7 +264,8 @@ fn sync_policy_bounds_power_loss() {
     // The clock's own notes are written every 100 ms: they may be behind the last sync.
     assert_eq!(lost(SyncPolicy::Interval, Duration::SECOND).1, 0);
     let (unsynced, gone) = lost(SyncPolicy::Never, Duration::SECOND);
-    assert!(unsynced > 0 && gone > 0, "{unsynced} {gone}");
+    assert!(unsynced > 0, "{unsynced} {gone}");
+    assert!(gone > 0, "{unsynced} {gone}");
 }
 
 /// A sync by the host does not count as a sync by the node. The next session still knows that the

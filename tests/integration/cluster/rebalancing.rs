@@ -64,7 +64,8 @@ fn concurrent_put_aborts_last_node_removal() {
             break;
         }
     }
-    assert!(stayed > 0 && left > 0, "stayed {stayed}, left {left}");
+    assert!(stayed > 0, "stayed {stayed}, left {left}");
+    assert!(left > 0, "stayed {stayed}, left {left}");
 }
 
 /// Tombstones and expired values do not block the removal.

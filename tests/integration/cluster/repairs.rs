@@ -78,7 +78,8 @@ fn tombstone_purge_waits_for_all_replicas() {
     cluster.restart("node2").unwrap();
     let report = cluster.repair().unwrap();
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
-    assert!(report.compared.tombstones == 20 && repaired > 0, "{report:?}");
+    assert!(report.compared.tombstones == 20, "{report:?}");
+    assert!(repaired > 0, "{report:?}");
     let report = cluster.repair().unwrap();
     assert_eq!((report.compared.tombstones, report.pairs.len()), (0, 0), "{report:?}");
     let groups = report.compared.groups;
@@ -87,10 +88,8 @@ fn tombstone_purge_waits_for_all_replicas() {
     cluster.advance(Duration::SECOND);
     for number in 0..20 {
         let read = cluster.get(format!("key{number}").as_bytes(), &at(Level::All)).unwrap();
-        assert!(
-            read.value.is_none() && read.version.is_none(),
-            "nobody is told of it any more: {read:?}"
-        );
+        assert!(read.value.is_none(), "nobody is told of it any more: {read:?}");
+        assert!(read.version.is_none(), "nobody is told of it any more: {read:?}");
     }
     assert_sound(&mut cluster);
 }
@@ -108,10 +107,9 @@ fn leader_repairs_every_minute() {
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(61));
     let counts = cluster.inspect().metrics().repairs;
-    assert!(
-        counts.passes >= 1 && counts.versions_streamed == 2 && counts.tombstones_collectable == 1,
-        "{counts:?}"
-    );
+    assert!(counts.passes >= 1, "{counts:?}");
+    assert!(counts.versions_streamed == 2, "{counts:?}");
+    assert!(counts.tombstones_collectable == 1, "{counts:?}");
     assert!(cluster.repair().unwrap().pairs.is_empty());
     assert_eq!(cluster.inspect().metrics().repairs.passes, counts.passes + 1);
     // A command waits for a pass under way.
@@ -189,7 +187,8 @@ fn quorum_deletes_survive_faults() {
         cluster.advance(Duration::from_secs(5));
         cluster.repair().unwrap();
         let again = cluster.repair().unwrap();
-        assert!(again.pairs.is_empty() && again.left_out.is_empty(), "seed {seed}: {again:?}");
+        assert!(again.pairs.is_empty(), "seed {seed}: {again:?}");
+        assert!(again.left_out.is_empty(), "seed {seed}: {again:?}");
         assert_sound(&mut cluster);
     }
 }
@@ -282,11 +281,8 @@ fn oversized_message_is_lost_and_reported() {
     assert!(!cluster.repair().unwrap().left_out.is_empty());
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
-    assert!(
-        violations[0].invariant == Invariant::Av2
-            && violations[0].what.contains("the frame limit of 2500"),
-        "{violations:?}"
-    );
+    assert!(violations[0].invariant == Invariant::Av2, "{violations:?}");
+    assert!(violations[0].what.contains("the frame limit of 2500"), "{violations:?}");
 }
 
 /// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.

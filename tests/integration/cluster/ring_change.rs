@@ -346,7 +346,8 @@ fn old_owner_pushes_before_discarding() {
             }
         }
     });
-    assert!(written && matches!(ended, ChangeOutcome::Complete(_)));
+    assert!(written);
+    assert!(matches!(ended, ChangeOutcome::Complete(_)));
     world.assert_placed(0..300, 2);
 }
 
@@ -451,7 +452,8 @@ fn lagging_node_keeps_regained_range() {
     };
     assert_eq!(ended, None, "with one copy every old owner is a majority: the change waits");
     assert_eq!(world.topology.stage(), Some(Stage::ReadBoth));
-    assert!(world.held(NodeId(1), &held).is_some() && world.held(joiner, &held).is_some());
+    assert!(world.held(NodeId(1), &held).is_some());
+    assert!(world.held(joiner, &held).is_some());
 
     // The same range, gained back: nobody tells it who has the key by now.
     let mut record = world.topology.record().clone();
@@ -463,9 +465,8 @@ fn lagging_node_keeps_regained_range() {
     world.down.clear();
     let fencing = Request::Fence { topology: Arc::new(Topology::new(record)) };
     world.deliver(NodeId(1), &fencing).unwrap().unwrap();
-    assert!(
-        world.held(NodeId(1), &held).is_some() && world.replicas[&NodeId(1)].has_foreign_data()
-    );
+    assert!(world.held(NodeId(1), &held).is_some());
+    assert!(world.replicas[&NodeId(1)].has_foreign_data());
 }
 
 #[test]
@@ -749,10 +750,8 @@ fn repair_drops_deleted_keys_from_backup() {
         );
         world.assert_placed(10..30, 1);
         let floor = world.replicas[&NodeId(2)].store().floors(&[TokenRange::ALL]);
-        assert!(
-            floor.iter().all(|of| of.floor > entry(2).version) && !floor.is_empty(),
-            "seed {seed}: {floor:?}"
-        );
+        assert!(floor.iter().all(|of| of.floor > entry(2).version), "seed {seed}: {floor:?}");
+        assert!(!floor.is_empty(), "seed {seed}: {floor:?}");
         for n in 0..10 {
             for node in [1, 2, 3].map(NodeId) {
                 assert_eq!(world.held(node, &key(n)), None, "seed {seed}");

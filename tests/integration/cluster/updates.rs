@@ -78,7 +78,8 @@ fn rival_coordinators_count_no_increment_twice() {
     };
     let (done, unknown) =
         (count(Result::is_ok), count(|answer| answer.as_ref().is_err_and(Error::is_indeterminate)));
-    assert!(done > 100 && done > 2 * unknown, "{done} done, {unknown} indeterminate");
+    assert!(done > 100, "{done} done, {unknown} indeterminate");
+    assert!(done > 2 * unknown, "{done} done, {unknown} indeterminate");
     assert!((done..=done + unknown).contains(&counter(&mut cluster)));
     assert_sound(&mut cluster);
 }

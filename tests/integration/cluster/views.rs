@@ -49,7 +49,9 @@ fn leader_report_follows_failover() {
     let mut cluster = settled(1);
     let before = cluster.inspect().leader();
     let leader = before.leader.clone().unwrap();
-    assert!(before.is_ready && before.absence.is_none() && before.others.is_empty(), "{before:?}");
+    assert!(before.is_ready, "{before:?}");
+    assert!(before.absence.is_none(), "{before:?}");
+    assert!(before.others.is_empty(), "{before:?}");
     assert_eq!((before.known_to.len(), before.voters.len()), (5, 5));
     assert!(before.voters.iter().all(|voter| voter.state == NodeState::Up));
     cluster.kill(&leader).unwrap();
@@ -65,7 +67,9 @@ fn leader_report_follows_failover() {
     cluster.advance(ELECTION_BOUND);
     let after = cluster.inspect().leader();
     assert_ne!(after.leader.as_ref().unwrap(), &leader);
-    assert!(after.is_ready && after.term > before.term && after.known_to.len() == 4, "{after:?}");
+    assert!(after.is_ready, "{after:?}");
+    assert!(after.term > before.term, "{after:?}");
+    assert!(after.known_to.len() == 4, "{after:?}");
     let dead = after.voters.iter().find(|voter| voter.id == leader).unwrap();
     assert_eq!(dead.state, NodeState::Down);
 }
@@ -142,7 +146,8 @@ fn views_come_only_from_running_nodes() {
     let alone = cluster.members_report(Some("node4")).unwrap();
     let ids: Vec<&str> = alone.members.iter().map(|row| &*row.id).collect();
     assert_eq!(ids, ["node1", "node2", "node3", "node4", "node5"]);
-    assert!(alone.members.iter().all(|row| row.as_seen_by == "node4") && alone.notes.is_empty());
+    assert!(alone.members.iter().all(|row| row.as_seen_by == "node4"));
+    assert!(alone.notes.is_empty());
     assert_eq!(state(&alone, "node2", "node4"), MemberState::Down);
     let all = cluster.members_report(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();

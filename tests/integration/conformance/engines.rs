@@ -78,10 +78,8 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
         let flags = ["--engine", engine, "--timeout", "20s", "--format", "json", "-c", commands];
         let output = kvsim(&std::env::temp_dir()).args(flags).output().unwrap();
         let answers = objects(&output.stdout);
-        assert!(
-            output.status.success() && answers.len() == commands.split(';').count(),
-            "{output:?}"
-        );
+        assert!(output.status.success(), "{output:?}");
+        assert!(answers.len() == commands.split(';').count(), "{output:?}");
         answers
     };
     let pairs: Vec<_> = answers("sim").into_iter().zip(answers(engine)).collect();

@@ -51,7 +51,8 @@ fn data_calls_fail_without_servers() {
     assert_eq!(code(store.servers_for_key("apple")), "KV-E135");
     assert_eq!(code(store.keys_for_server("node1")), "KV-E133");
     assert_eq!((store.len(), store.is_empty(), store.server_count()), (0, true, 0));
-    assert!(store.servers().is_empty() && store.stats().servers.is_empty());
+    assert!(store.servers().is_empty());
+    assert!(store.stats().servers.is_empty());
     assert!(!store.remove_server("node1").unwrap());
     store.clear_data().unwrap();
     store.clear().unwrap();
@@ -68,10 +69,12 @@ fn set_overwrite_and_remove() {
         store.set(b"\x00\xff", b"").unwrap();
         assert_eq!(store.get("apple").unwrap(), Some(b"green".to_vec()));
         assert_eq!(store.get_shared(b"\x00\xff").unwrap().as_deref(), Some(&b""[..]));
-        assert!(store.exists("apple").unwrap() && !store.exists("pear").unwrap());
+        assert!(store.exists("apple").unwrap());
+        assert!(!store.exists("pear").unwrap());
         assert_eq!(store.len(), 2);
         assert!(store.remove("apple").unwrap());
-        assert!(!store.remove("apple").unwrap() && !store.remove("pear").unwrap());
+        assert!(!store.remove("apple").unwrap());
+        assert!(!store.remove("pear").unwrap());
         assert!(!store.exists("apple").unwrap());
         assert_eq!((store.len(), store.is_empty()), (1, false));
         store.set("apple", "yellow").unwrap();
@@ -93,7 +96,8 @@ fn values_expire() {
     }
     assert_eq!(store.get("short").unwrap(), None);
     assert!(!store.remove("short").unwrap(), "what has expired is not there");
-    assert!(store.exists("long").unwrap() && store.exists("for ever").unwrap());
+    assert!(store.exists("long").unwrap());
+    assert!(store.exists("for ever").unwrap());
     assert_eq!(
         (store.len(), store.stats().keys, store.keys_for_server("node1").unwrap().len()),
         (2, 2, 2)
@@ -138,7 +142,8 @@ fn batch_ttl_applies_to_all_pairs() {
         .unwrap();
     for key in ["apple", "pear"] {
         let left = store.ttl(key).unwrap().flatten().unwrap();
-        assert!(left > Duration::ZERO && left <= Duration::from_secs(3_600), "{key}: {left:?}");
+        assert!(left > Duration::ZERO, "{key}: {left:?}");
+        assert!(left <= Duration::from_secs(3_600), "{key}: {left:?}");
     }
     store.set_many_with_ttl([("apple", "brown")], Duration::ZERO).unwrap();
     assert_eq!(store.get_many(["apple", "pear"]).unwrap(), [None, Some(b"green".to_vec())]);

@@ -224,7 +224,8 @@ fn inspection_is_allowed_in_a_closure() {
     let store = store();
     for (name, call) in ALLOWED {
         for (refused, result) in call_in_closures(&store, *call) {
-            assert!(refused.is_none() && result.is_ok(), "{name}: {refused:?} {result:?}");
+            assert!(refused.is_none(), "{name}: {refused:?} {result:?}");
+            assert!(result.is_ok(), "{name}: {refused:?} {result:?}");
         }
     }
 }

@@ -45,7 +45,8 @@ fn latest_writes_survive_reopen() {
         let store = reopen();
         assert_eq!(store.servers(), ["node1", "node2", "node3"]);
         assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"first"[..]));
-        assert!(!store.exists("pear").unwrap() && !store.exists("plum").unwrap());
+        assert!(!store.exists("pear").unwrap());
+        assert!(!store.exists("plum").unwrap());
         assert_eq!(store.len(), 1);
         store.set("apple", "second").unwrap();
         drop(store);
@@ -266,7 +267,8 @@ fn damaged_log_of_only_server_is_kept() {
         let opened =
             KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
         let error = opened.unwrap_err().to_string();
-        assert!(error.starts_with("KV-E102") && error.contains("no other log is left"), "{error}");
+        assert!(error.starts_with("KV-E102"), "{error}");
+        assert!(error.contains("no other log is left"), "{error}");
         assert_eq!(fs::read(&aside).unwrap(), bytes);
     }
 }

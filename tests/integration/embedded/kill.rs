@@ -45,10 +45,8 @@ fn acknowledged_writes_survive_kill() {
             let (written, of) = found.split_once('|').unwrap();
             let of: u64 = of.parse().unwrap();
             assert_eq!(written, value);
-            assert!(
-                least.unwrap_or(1) <= of && of <= round,
-                "{key} is of load {of}, not {least:?} to {round}"
-            );
+            assert!(least.unwrap_or(1) <= of, "{key} is of load {of}, not {least:?} to {round}");
+            assert!(of <= round, "{key} is of load {of}, not {least:?} to {round}");
         }
     }
     assert!(acknowledged.len() > cities.len() / 2, "the loads came far enough to prove something");

@@ -240,7 +240,8 @@ impl Scenario {
         });
         let (calls, during) = (run.calls.into_inner(), run.during.into_inner());
         println!("{calls} calls, {during} of them during a ring change, no failure");
-        assert!(calls >= self.operations && during >= self.during_changes);
+        assert!(calls >= self.operations);
+        assert!(during >= self.during_changes);
         self.judge(&store, ticks, &mut history);
         history
     }

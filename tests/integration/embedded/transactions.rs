@@ -65,9 +65,8 @@ fn sum_is_right_among_threads_and_ring_changes() {
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                assert!(
-                    store.add_server("visitor").unwrap() && store.remove_server("visitor").unwrap()
-                );
+                assert!(store.add_server("visitor").unwrap());
+                assert!(store.remove_server("visitor").unwrap());
             }
         });
         let work = |thread: u64| {
@@ -104,7 +103,8 @@ fn plain_gets_see_no_half_commit() {
             }
         });
         while !writer.is_finished() {
-            assert!(get("x") <= get("y") && get("y") <= get("x"));
+            assert!(get("x") <= get("y"));
+            assert!(get("y") <= get("x"));
         }
     });
 }
@@ -241,10 +241,8 @@ fn transfers_are_atomic_across_kill() {
         child.wait().unwrap();
 
         let (sum, transfers) = audit(&open(directory.path()));
-        assert!(
-            sum == 0 && transfers >= acknowledged,
-            "sum {sum}, {transfers} of {acknowledged} transfers"
-        );
+        assert!(sum == 0, "sum {sum}, {transfers} of {acknowledged} transfers");
+        assert!(transfers >= acknowledged, "sum {sum}, {transfers} of {acknowledged} transfers");
     }
 }
 

@@ -119,7 +119,8 @@ fn key_cleaner_gets_the_password_unseen() {
     let cleaner = processes
         .lines()
         .find(|line| line.contains(server.address()) && line.contains("--remove-prefix"));
-    assert!(was_filled && !cleaner.unwrap().contains("sesame"), "{cleaner:?}");
+    assert!(was_filled, "{cleaner:?}");
+    assert!(!cleaner.unwrap().contains("sesame"), "{cleaner:?}");
     assert!(eventually(|| server.cli("-n 2 DBSIZE") == "0"));
 }
 

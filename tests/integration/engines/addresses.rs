@@ -55,7 +55,7 @@ fn etcd_with_the_same_ids_is_another_cluster() {
         for stream in twin.incoming().flatten() {
             let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
             seen.lock().unwrap().extend(lines.next());
-            let body = json!({ "header": header, "TTL": "-1" }).to_string();
+            let body = json!({ "header": header, "ID": "1", "TTL": "-1" }).to_string();
             let _ = write!(
                 &stream,
                 "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -159,7 +159,8 @@ fn replica_leads_to_its_primary_and_says_so() {
         ["--connect", &url, "--timeout", PATIENT, "-c", "put a 1 --consistency all; wait failover"];
     let output = kvsim(replica.folder.path()).args(arguments).output().unwrap();
     let notes = text(&output.stderr);
-    assert!(output.status.success() && notes.contains("2 nodes"), "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+    assert!(notes.contains("2 nodes"), "{output:?}");
     assert_eq!(
         notes.matches("is a replica, so writes and reads go to its primary").count(),
         1,

@@ -47,7 +47,8 @@ fn bank_keeps_its_sum_under_partitions_and_kills() {
     let audits =
         run.answers.windows(2).filter(|pair| pair[0]["command"] == "mget" && is_commit(&pair[1]));
     let sums: Vec<_> = audits.map(|pair| bank::sum(&pair[0])).collect();
-    assert!(!sums.is_empty() && sums.iter().all(|sum| *sum == TOTAL), "{sums:?}: {:?}", run.errors);
+    assert!(!sums.is_empty(), "{sums:?}: {:?}", run.errors);
+    assert!(sums.iter().all(|sum| *sum == TOTAL), "{sums:?}: {:?}", run.errors);
 
     let transfers =
         run.answers.iter().filter(|answer| is_commit(answer) && answer["writes"] == 2).count();
@@ -59,11 +60,8 @@ fn bank_keeps_its_sum_under_partitions_and_kills() {
     };
     let struck = run.errors.iter().filter(is_struck).count();
     println!("{transfers} transfers, {struck} commits met a fault, {} audits", sums.len());
-    assert!(
-        transfers >= ROUNDS && struck >= ROUNDS / 2,
-        "{transfers} transfers, {struck} struck: {:?}",
-        run.errors
-    );
+    assert!(transfers >= ROUNDS, "{transfers} transfers, {struck} struck: {:?}", run.errors);
+    assert!(struck >= ROUNDS / 2, "{transfers} transfers, {struck} struck: {:?}", run.errors);
 }
 
 const ROUNDS: usize = 6;

@@ -78,7 +78,8 @@ fn own_keys_are_removed_after_kill_9() {
     let was_filled = eventually(|| server.count() == 6);
     session.kill().unwrap();
     session.wait().unwrap();
-    assert!(was_filled && eventually(|| server.count() == 1));
+    assert!(was_filled);
+    assert!(eventually(|| server.count() == 1));
 }
 
 #[test]
@@ -101,7 +102,8 @@ fn help_and_page_know_the_engine() {
     let arguments =
         ["--connect", &server.url, "--timeout", PATIENT, "-c", "help; put a 1; save a.html"];
     let help = text(&kvsim(server.folder.path()).args(arguments).output().unwrap().stdout);
-    assert!(help.contains("wait failover") && !help.contains("demo"), "{help}");
+    assert!(help.contains("wait failover"), "{help}");
+    assert!(!help.contains("demo"), "{help}");
     assert!(
         fs::read_to_string(server.folder.path().join("a.html"))
             .unwrap()
@@ -117,10 +119,8 @@ fn empty_history_is_not_called_linearizable() {
         .args(["--connect", &server.url, "-c", "check"])
         .output()
         .unwrap();
-    assert!(
-        text(&output.stdout).starts_with("Undecided") && output.status.code() == Some(3),
-        "{output:?}"
-    );
+    assert!(text(&output.stdout).starts_with("Undecided"), "{output:?}");
+    assert!(output.status.code() == Some(3), "{output:?}");
 }
 
 #[test]
@@ -128,7 +128,8 @@ fn password_in_a_url_is_not_repeated() {
     let url = "redis://:sesame@host";
     for arguments in [&[url][..], &["--connect", url], &["--engine", url], &["client", url]] {
         let output = kvsim(&std::env::temp_dir()).args(arguments).output().unwrap();
-        assert!(!output.status.success() && !text(&output.stderr).contains("sesame"), "{output:?}");
+        assert!(!output.status.success(), "{output:?}");
+        assert!(!text(&output.stderr).contains("sesame"), "{output:?}");
     }
 }
 

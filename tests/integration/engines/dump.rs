@@ -44,7 +44,8 @@ fn dump_and_check_leave_the_caches() {
     let stats = objects.iter().filter(|object| object["command"] == "stats");
     let misses: Vec<_> =
         stats.map(|stats| stats["nodes"][0]["cache_misses"].as_u64().unwrap()).collect();
-    assert!(output.status.success() && misses[0] == misses[1], "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+    assert!(misses[0] == misses[1], "{output:?}");
 }
 
 #[test]

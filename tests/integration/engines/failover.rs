@@ -150,7 +150,8 @@ fn random_faults(read_level: &str) -> Value {
     let is_request = |error: &Value| error["command"] == "put" || error["command"] == "get";
     assert!(run.errors.iter().all(is_request), "{:?}", run.errors);
     let increments = &run.last("clients")["operations"][1];
-    assert!(increments["name"] == "incr" && increments["ok"].as_u64() > Some(0), "{increments}");
+    assert!(increments["name"] == "incr", "{increments}");
+    assert!(increments["ok"].as_u64() > Some(0), "{increments}");
     println!("{increments}");
     let mut verdict = run.last("check").clone();
     verdict["violated_keys"].take();

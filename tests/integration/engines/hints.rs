@@ -92,7 +92,8 @@ fn assert_hints_work(run: &Run, example: &str) {
             && name != "back"
             && name != "ring"
     });
-    assert!(refused.contains(example) && refused.contains("begin"), "{refused:?}");
+    assert!(refused.contains(example), "{refused:?}");
+    assert!(refused.contains("begin"), "{refused:?}");
 
     for answer in &run.answers {
         let denial = format!("{} is not available", command(answer));

@@ -110,9 +110,7 @@ fn flags_without_an_effect_on_an_engine_are_refused() {
         ("--engine etcd --room 1MB", "does not take `--room`"),
     ] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().unwrap();
-        assert!(
-            output.status.code() == Some(2) && text(&output.stderr).contains(problem),
-            "{arguments}: {output:?}"
-        );
+        assert!(output.status.code() == Some(2), "{arguments}: {output:?}");
+        assert!(text(&output.stderr).contains(problem), "{arguments}: {output:?}");
     }
 }

@@ -157,8 +157,6 @@ fn late_write_of_an_earlier_session_accuses_nobody() {
     let output =
         run("kill node1; get a; restart node1; kill node3; get a; restart node3; check --history");
     let printed = cli::text(&output.stdout);
-    assert!(
-        printed.contains("2 was written in an earlier session") && printed.contains("Undecided"),
-        "{printed}"
-    );
+    assert!(printed.contains("2 was written in an earlier session"), "{printed}");
+    assert!(printed.contains("Undecided"), "{printed}");
 }

@@ -17,7 +17,8 @@ fn quorum_survives_a_dead_node() {
             if failures > 0.0 {
                 let error = &session.report()["frequent_error"];
                 assert!(error.to_string().contains("died while coordinating"), "{error}");
-                assert!(failures == number(&error["count"]) && failures <= 3.0, "{failures}");
+                assert!(failures == number(&error["count"]), "{failures}");
+                assert!(failures <= 3.0, "{failures}");
             }
         }
     }

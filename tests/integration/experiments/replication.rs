@@ -13,7 +13,8 @@ fn latency_rises_with_the_consistency_level() {
             for name in ["put", "get"] {
                 let [one, quorum, all] =
                     sessions.each_ref().map(|session| session.operation(name, "mean_us"));
-                assert!(one < quorum && quorum < all, "{name}: {one}, {quorum} and {all} us");
+                assert!(one < quorum, "{name}: {one}, {quorum} and {all} us");
+                assert!(quorum < all, "{name}: {one}, {quorum} and {all} us");
             }
         }
     }
@@ -49,7 +50,8 @@ fn quorum_hides_one_slow_replica() {
                 });
                 slow / healthy
             });
-            assert!(quorum < 1.5 && all > factor / 3.0, "{quorum} and {all} times as slow");
+            assert!(quorum < 1.5, "{quorum} and {all} times as slow");
+            assert!(all > factor / 3.0, "{quorum} and {all} times as slow");
         }
     }
 }

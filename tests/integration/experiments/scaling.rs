@@ -35,7 +35,8 @@ fn join_ends_an_overload() {
                 panic!("{}", session.report())
             };
             assert!(number(&before["failures"]) > 0.0, "{before}");
-            assert!(after["failures"] == 0 && number(&after["p99_us"]) < 250_000.0, "{after}");
+            assert!(after["failures"] == 0, "{after}");
+            assert!(number(&after["p99_us"]) < 250_000.0, "{after}");
         }
     }
 }

@@ -50,7 +50,8 @@ fn read(bytes: &[u8]) -> Vec<Vec<u8>> {
             }
             Some(Ok(Frame::Peers(book))) => book.encode(&mut frame).expect("it was read"),
             Some(Err(flaw)) => {
-                assert!(frames.next().is_none() && frames.rest() == before);
+                assert!(frames.next().is_none());
+                assert!(frames.rest() == before);
                 assert!(!matches!(flaw, FrameError::Incomplete { missing: 0 }));
                 return again;
             }

@@ -78,7 +78,8 @@ fn figures(text: &str) {
     assert!(parse_factor(text).is_none_or(|factor| (1.0..=10_000.0).contains(&factor)));
     assert_eq!(parse_size(text), parse_size(text));
     if let Some((sides, is_one_way)) = parse_sides(text) {
-        assert!(!sides.is_empty() && (sides.len() == 2 || !is_one_way));
+        assert!(!sides.is_empty());
+        assert!(sides.len() == 2 || !is_one_way);
         assert!(
             sides.iter().all(|side| !side.is_empty() && side.iter().all(|name| !name.is_empty()))
         );

@@ -128,10 +128,8 @@ impl Node {
         let mut out = MembershipOutbox::default();
         self.membership.on_gossip(self.now, NodeId(from), bytes, &mut out);
         if self.membership.dropped() > dropped {
-            assert!(
-                out.messages.is_empty() && out.events.is_empty(),
-                "dropped, and believed: {out:?}"
-            );
+            assert!(out.messages.is_empty(), "dropped, and believed: {out:?}");
+            assert!(out.events.is_empty(), "dropped, and believed: {out:?}");
             assert_eq!(self.membership.view(self.now), view, "dropped, and believed");
         }
         self.takes_note(&out);
@@ -181,7 +179,8 @@ fn topology(bytes: &[u8]) {
     }
     let topology = Topology::decode(bytes).expect("its record was decoded");
     assert_eq!((topology.record(), topology.encode().as_slice()), (&record, bytes));
-    assert!(record.voters.len() <= MAX_VOTERS && usize::from(record.copies) <= MAX_COPIES);
+    assert!(record.voters.len() <= MAX_VOTERS);
+    assert!(usize::from(record.copies) <= MAX_COPIES);
     for token in [0, 1, 1 << 40, 1 << 63, u64::MAX - 1, u64::MAX].map(Token) {
         is_planned(&topology, token);
     }
@@ -201,7 +200,8 @@ fn is_planned(topology: &Topology, token: Token) {
     let copies = usize::from(topology.record().copies);
     let is_met = |need: &Need| {
         let replicas = need.replicas.as_slice();
-        assert!((1..=replicas.len()).contains(&usize::from(need.need)) && replicas.len() <= copies);
+        assert!((1..=replicas.len()).contains(&usize::from(need.need)));
+        assert!(replicas.len() <= copies);
         assert!(
             replicas
                 .iter()

@@ -118,7 +118,8 @@ fn live_metrics_include_latencies() {
     assert!(latencies[0]["p50_us"].as_u64().unwrap() > 0, "{latencies}");
 
     let text = cli::text(&run(&nodes, "metrics", &[]).stdout);
-    assert!(text.contains(" p99 ") && text.contains(" put "), "{text}");
+    assert!(text.contains(" p99 "), "{text}");
+    assert!(text.contains(" put "), "{text}");
     let (_, page) = world::Client::new().ask(nodes[0], "GET", "/metrics", b"").unwrap();
     assert!(page.contains(r#"operation_duration_seconds{op="put",quantile="0.99"} "#), "{page}");
 }
@@ -208,7 +209,8 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
     let is_spoiled_by_fault = |error| {
         ["KV-E145", "KV-E201", "KV-E202"].iter().any(|it| bank::is_spoiled_commit(error, it))
     };
-    assert!(commits > 0 && errors.iter().any(is_spoiled_by_fault), "{commits} commits: {errors:?}");
+    assert!(commits > 0, "{commits} commits: {errors:?}");
+    assert!(errors.iter().any(is_spoiled_by_fault), "{commits} commits: {errors:?}");
 }
 
 #[test]
@@ -231,16 +233,13 @@ fn requests_are_routed_to_primary() {
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
     // A quorum is two nodes, and the third may have responded by then.
-    assert!(
-        lines[1].starts_with(&format!("Stored on {node}")) && lines[1].contains(" and "),
-        "{said}"
-    );
-    assert!(!said.contains("waited for only") && !said.contains("no confirmation"), "{said}");
+    assert!(lines[1].starts_with(&format!("Stored on {node}")), "{said}");
+    assert!(lines[1].contains(" and "), "{said}");
+    assert!(!said.contains("waited for only"), "{said}");
+    assert!(!said.contains("no confirmation"), "{said}");
     assert_eq!(lines[2], "Alice");
-    assert!(
-        lines[3].starts_with(&format!("Read from {node}")) && lines[3].contains(" and "),
-        "{said}"
-    );
+    assert!(lines[3].starts_with(&format!("Read from {node}")), "{said}");
+    assert!(lines[3].contains(" and "), "{said}");
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
     let opening = cli::text(&output.stderr);
@@ -306,11 +305,10 @@ fn simulator_only_commands_suggest_alternatives() {
         &[],
     );
     let said = cli::text(&output.stderr);
-    assert!(
-        said.contains("KV-E147") && said.contains("kvsim node PORT --join HOST:PORT"),
-        "{said}"
-    );
-    assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
+    assert!(said.contains("KV-E147"), "{said}");
+    assert!(said.contains("kvsim node PORT --join HOST:PORT"), "{said}");
+    assert!(said.contains("kill -9"), "{said}");
+    assert!(said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
     let instead = "needs a simulated cluster.\nhint: kill the node's process with `kill -9 PID`";
     assert!(answers.contains(instead), "{answers}");
@@ -336,10 +334,8 @@ fn url_connects_as_the_client_does() {
 
     let commands = "fill 2; load in.tsv; get key1; keys; clear --data --yes";
     let output = connect(&["--timeout", "10s", "--format", "json", "-c", commands]);
-    assert!(
-        output.status.success() && cli::text(&output.stderr).starts_with("Connected to 2 nodes: "),
-        "{output:?}"
-    );
+    assert!(output.status.success(), "{output:?}");
+    assert!(cli::text(&output.stderr).starts_with("Connected to 2 nodes: "), "{output:?}");
     let answers = cli::objects(&output.stdout);
     assert_eq!(
         (&answers[2]["value"], &answers[3]["keys"]),
@@ -372,11 +368,8 @@ fn error_lists_unreachable_peers() {
     let nobody = [Node::new(), Node::new()];
     let output = run(&nobody, "get a", &[]);
     let said = cli::text(&output.stderr);
-    assert!(
-        said.starts_with("error[KV-E145]: ")
-            && nobody.iter().all(|node| said.contains(&node.address())),
-        "{said}"
-    );
+    assert!(said.starts_with("error[KV-E145]: "), "{said}");
+    assert!(nobody.iter().all(|node| said.contains(&node.address())), "{said}");
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     let output = run(&nobody, "get a", &["--format", "json"]);
     assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E145");
@@ -393,13 +386,16 @@ fn client_fails_over_from_killed_primary() {
     world.kill(victim);
     for value in ["Bob", "Carol"] {
         let put = talk.ask(&format!("put username {value}"));
-        assert!(put["ok"] == true && put["node"] != *node && put["primary"] == *node, "{put}");
+        assert!(put["ok"] == true, "{put}");
+        assert!(put["node"] != *node, "{put}");
+        assert!(put["primary"] == *node, "{put}");
         assert_eq!(talk.ask("get username")["value"], value);
     }
     let listed = talk.ask("nodes");
     let down: Vec<&Json> =
         listed["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "down").collect();
-    assert!(down.len() == 1 && down[0]["id"] == *node, "{listed}");
+    assert!(down.len() == 1, "{listed}");
+    assert!(down[0]["id"] == *node, "{listed}");
     assert_eq!(talk.ask("count")["count"], 1);
     world.restart(victim);
     world.until("it is asked again", || (talk.ask("get username")["node"] == *node).then_some(()));
@@ -452,9 +448,11 @@ fn three_nodes_and_client_need_no_flags() {
     assert!(answers.starts_with("[8082] PUT username = Alice\n"), "{answers}");
     assert!(answers.contains("\nAlice\n"), "{answers}");
     let notes = cli::text(&output.stderr);
-    assert!(notes.contains("no replication") && notes.contains("--join 127.0.0.1:8081"), "{notes}");
+    assert!(notes.contains("no replication"), "{notes}");
+    assert!(notes.contains("--join 127.0.0.1:8081"), "{notes}");
     let keys = nodes.map(|node| world.page(node, "status")["keys"].as_u64().unwrap());
-    assert!(!keys.contains(&0) && keys.iter().sum::<u64>() == 30, "{keys:?}");
+    assert!(!keys.contains(&0), "{keys:?}");
+    assert!(keys.iter().sum::<u64>() == 30, "{keys:?}");
 }
 
 #[test]
@@ -512,10 +510,8 @@ fn client_shards_over_independent_nodes() {
     let hint = format!("use one node alone with `kvsim client --peers {}`\n", nodes[0].address());
     assert!(said.contains(&hint), "{said}");
     let alone = run(&nodes[..1], &format!("get {}", keys[1]), &[]);
-    assert!(
-        alone.status.success() && cli::text(&alone.stderr).contains("(1 replica,"),
-        "{alone:?}"
-    );
+    assert!(alone.status.success(), "{alone:?}");
+    assert!(cli::text(&alone.stderr).contains("(1 replica,"), "{alone:?}");
     assert_eq!(output.status.code(), Some(1));
     let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
     assert_eq!(cli::text(&cleared.stdout), "Deleted 2 keys.\n0 keys\n");
@@ -531,10 +527,9 @@ fn admin_commands_work_on_live_cluster() {
     std::fs::write(folder.path().join("in.tsv"), "a\t1\nb\t2\nc\t3\n").unwrap();
     let commands = format!("load {}; dump {}", file("in.tsv"), file("out.tsv"));
     let answers = json(&nodes, &commands, &[]);
-    assert!(
-        answers[0]["keys"] == 3 && answers[0]["took_us"].is_u64() && answers[1]["keys"] == 3,
-        "{answers:?}"
-    );
+    assert!(answers[0]["keys"] == 3, "{answers:?}");
+    assert!(answers[0]["took_us"].is_u64(), "{answers:?}");
+    assert!(answers[1]["keys"] == 3, "{answers:?}");
     assert_eq!(
         std::fs::read_to_string(folder.path().join("out.tsv")).unwrap(),
         "a\t1\nb\t2\nc\t3\n"
@@ -545,25 +540,24 @@ fn admin_commands_work_on_live_cluster() {
     );
     let answers = json(&nodes, &looks, &[]);
     assert_eq!(answers.len(), 7, "{answers:?}");
-    assert!(
-        answers[0]["keys"] == 3 && answers[0]["nodes"][2]["id"] == *labels[2],
-        "{}",
-        answers[0]
-    );
+    assert!(answers[0]["keys"] == 3, "{}", answers[0]);
+    assert!(answers[0]["nodes"][2]["id"] == *labels[2], "{}", answers[0]);
     let listed = &answers[1]["nodes"];
-    assert!(listed[0]["state"] == "up" && listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
+    assert!(listed[0]["state"] == "up", "{listed}");
+    assert!(listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
     assert_ne!(listed[0]["host_id"], listed[1]["host_id"]);
     assert_eq!(answers[2]["tokens"].as_array().unwrap().len(), 3 * 128);
     assert!(answers[3]["nodes"][0]["operations"]["ok"].is_u64(), "{}", answers[3]);
     assert_eq!(answers[4]["members"].as_array().unwrap().len(), 3, "{}", answers[4]);
     assert_eq!(answers[5]["voters"].as_array().unwrap().len(), 3, "{}", answers[5]);
-    assert!(answers[6]["repaired"] == 0 && answers[6]["digests"].is_u64(), "{}", answers[6]);
+    assert!(answers[6]["repaired"] == 0, "{}", answers[6]);
+    assert!(answers[6]["digests"].is_u64(), "{}", answers[6]);
     let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
-    assert!(removed["ok"] == true && removed["nodes"][0] == *labels[2], "{removed}");
-    assert!(
-        removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"] == 0,
-        "{removed}"
-    );
+    assert!(removed["ok"] == true, "{removed}");
+    assert!(removed["nodes"][0] == *labels[2], "{removed}");
+    assert!(removed["tokens"] == 128, "{removed}");
+    assert!(removed["took_us"].is_u64(), "{removed}");
+    assert!(removed["lost_keys"] == 0, "{removed}");
     world.await_exit(nodes[2]);
     world.await_members(nodes[0], 2);
     let answers = json(&nodes[..2], "count; clear --data --yes; count; removenode nobody", &[]);
@@ -591,10 +585,8 @@ fn live_removal_output_matches_simulator() {
     };
     let live = removal(run(&nodes, &commands, &[]));
     assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));
-    assert!(
-        live[1].contains(" of 360 copies (") && live[1].ends_with("The ideal is 25.0%."),
-        "{live:?}"
-    );
+    assert!(live[1].contains(" of 360 copies ("), "{live:?}");
+    assert!(live[1].ends_with("The ideal is 25.0%."), "{live:?}");
     let joins: String = nodes.iter().map(|node| format!("addnode {}; ", node.port)).collect();
     let simulated = cli::kvsim(&std::env::temp_dir())
         .args(["--nodes", "0", "-c", &(joins + &commands)])
@@ -613,7 +605,8 @@ fn hung_node_does_not_block_client() {
     world.signal(hung, "STOP");
     assert_eq!(talk.ask("get username")["value"], "Alice");
     let (said, code) = talk.end();
-    assert!(said.contains("did not respond, so node ") && code == Some(0), "{said}");
+    assert!(said.contains("did not respond, so node "), "{said}");
+    assert!(code == Some(0), "{said}");
     world.signal(hung, "CONT");
     // Ctrl-C does not wait for it.
     let flags = ["--timeout", "60s"];
@@ -623,10 +616,9 @@ fn hung_node_does_not_block_client() {
     talk.send("get username");
     interrupt_once_it_waits(&talk.child);
     let (said, code) = talk.end();
-    assert!(
-        said.contains("`get` stopped") && !said.contains("changed") && code == Some(130),
-        "{code:?} {said}"
-    );
+    assert!(said.contains("`get` stopped"), "{code:?} {said}");
+    assert!(!said.contains("changed"), "{code:?} {said}");
+    assert!(code == Some(130), "{code:?} {said}");
 }
 
 /// Sends SIGINT to a client that waits for a node by now.
@@ -708,7 +700,8 @@ fn partial_repair_is_reported() {
     let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
     let (status, body) =
         world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
-    assert!(status == 503 && body.contains(&format!("skipped {without}")), "{status} {body}");
+    assert!(status == 503, "{status} {body}");
+    assert!(body.contains(&format!("skipped {without}")), "{status} {body}");
     world.until("the prompt shows the report", || {
         let report = cli::text(&run(&nodes[..1], "repair", &[]).stdout);
         report.contains(&format!("Skipped {without}")).then_some(())
@@ -733,7 +726,8 @@ fn forced_removal_replaces_lost_majority() {
     world.until("the hint names both", || errors("repair").contains(&both).then_some(()));
 
     let refused = errors(&format!("removenode {} --force", nodes[0].port));
-    assert!(refused.contains("KV-E136") && refused.contains(&both), "{refused}");
+    assert!(refused.contains("KV-E136"), "{refused}");
+    assert!(refused.contains(&both), "{refused}");
     let removed = run(survivor, &both, &[]);
     assert!(removed.status.success(), "{removed:?}");
     assert!(
@@ -786,5 +780,6 @@ fn client_timeout_propagates_to_nodes() {
     let refused = run(&nodes[..1], &put, &["--timeout", "300ms"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     let node_says = said.contains("KV-E202") || said.contains("KV-E201");
-    assert!(node_says && !said.contains(&format!("node {} ", nodes[0].port)), "{said}");
+    assert!(node_says, "{said}");
+    assert!(!said.contains(&format!("node {} ", nodes[0].port)), "{said}");
 }

@@ -122,6 +122,7 @@ fn stopping_node_is_unhealthy() {
     world.terminate(stopping);
     world.says(stopping, "] shutting down");
     let (status, reason) = ask(stopping, "/healthz");
-    assert!(status == 503 && reason.contains("shutting down"), "{status} {reason}");
+    assert!(status == 503, "{status} {reason}");
+    assert!(reason.contains("shutting down"), "{status} {reason}");
     assert_eq!(world.page(stopping, "status")["state"], "stopping");
 }

@@ -44,7 +44,8 @@ fn response_headers_list_replicas_and_acks() {
         let replicas: BTreeSet<_> = replicas.into_iter().collect();
         let acks: BTreeSet<_> = acks.into_iter().collect();
         assert_eq!((replicas.len(), answer.header("kvsim-needed")), (3, "2"), "{answer:?}");
-        assert!(acks.len() >= 2 && acks.is_subset(&replicas), "{answer:?}");
+        assert!(acks.len() >= 2, "{answer:?}");
+        assert!(acks.is_subset(&replicas), "{answer:?}");
     }
 }
 

@@ -39,10 +39,8 @@ fn join_and_leave_under_load_fail_nothing() {
             joined - before,
             left - joined
         );
-        assert!(
-            joined > before && left > joined,
-            "the clients stood still: {before}, {joined}, {left}"
-        );
+        assert!(joined > before, "the clients stood still: {before}, {joined}, {left}");
+        assert!(left > joined, "the clients stood still: {before}, {joined}, {left}");
     });
     let client = Client::new();
     for number in 0..3_000 {

@@ -58,7 +58,8 @@ fn requests_are_logged_without_values() {
     assert_eq!(put(node, "apple", "secret"), 200);
     assert_eq!(get(node, "apple").as_deref(), Some("secret"));
     let log = world.says(node, &format!("DEBUG [{}] GET /kv/apple 200", node.port));
-    assert!(log.contains("PUT /kv/apple 200") && !log.contains("secret"), "{log}");
+    assert!(log.contains("PUT /kv/apple 200"), "{log}");
+    assert!(!log.contains("secret"), "{log}");
     // A library's hex dump would split the value over several lines.
     let mut traces = log.lines().filter(|line| line.contains(" TRACE "));
     assert!(traces.all(|line| line.contains("] POST /peer/frames ")), "{log}");

@@ -108,7 +108,8 @@ fn node_and_store_directories_are_distinguished() {
     world.kill(nodes[1]);
     let open = |path| kvsim::KeyValueStore::builder().directory(path).recover_prefix(true).build();
     let error = open(world.directory(nodes[1].port)).unwrap_err().to_string();
-    assert!(error.starts_with("KV-E106 ") && error.contains("kvsim node"), "{error}");
+    assert!(error.starts_with("KV-E106 "), "{error}");
+    assert!(error.contains("kvsim node"), "{error}");
     world.restart(nodes[1]);
     assert_eq!(put(nodes[1], "key", "value"), 200);
 

@@ -62,10 +62,8 @@ fn full_disks_are_blamed_for_failed_writes() {
     nodes[1..].iter().for_each(|node| world.disks[&node.first].fill());
     let is_indeterminate = |method, path, body: &str| {
         let (status, error) = client.ask(nodes[0], method, path, body.as_bytes()).unwrap();
-        assert!(
-            status == 507 && error.contains("free some space"),
-            "{method} {path}: {status} {error}"
-        );
+        assert!(status == 507, "{method} {path}: {status} {error}");
+        assert!(error.contains("free some space"), "{method} {path}: {status} {error}");
         error.contains(r#""indeterminate":true"#)
     };
 

@@ -147,10 +147,8 @@ fn earlier_request_does_not_change_later_delays() {
 fn assert_few_seeds_are_clean(profile: Profile) {
     let (ending, summary, story) = summary(&settings((1, 4), profile, 100, 1));
     assert_eq!(ending, CampaignStatus::Clean, "{story}");
-    assert!(
-        summary["faults"].as_u64() > Some(0) && summary["answers"]["ok"].as_u64() > Some(0),
-        "{summary}"
-    );
+    assert!(summary["faults"].as_u64() > Some(0), "{summary}");
+    assert!(summary["answers"]["ok"].as_u64() > Some(0), "{summary}");
 }
 
 #[test]
@@ -224,13 +222,13 @@ fn all_profiles_run_clean() {
             profile.name()
         );
         // A seed with transactions reads their keys once more at its end.
-        assert!(summary["seeds"] == 24 && summary["ops"].as_u64() >= Some(9_600), "{summary}");
+        assert!(summary["seeds"] == 24, "{summary}");
+        assert!(summary["ops"].as_u64() >= Some(9_600), "{summary}");
         let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
-        assert!(faults > 240 && checks > 100_000, "{summary}");
-        assert!(
-            summary["mended"]["heal"].as_u64() > Some(0)
-                && summary["faults_by_kind"]["heal"].is_null()
-        );
+        assert!(faults > 240, "{summary}");
+        assert!(checks > 100_000, "{summary}");
+        assert!(summary["mended"]["heal"].as_u64() > Some(0));
+        assert!(summary["faults_by_kind"]["heal"].is_null());
         let number = |value: &serde_json::Value| value.as_u64().unwrap();
         let [latency, messages, terms, took] =
             ["total_latency_us", "messages", "terms", "virtual_us"]

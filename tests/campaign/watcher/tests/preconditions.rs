@@ -157,9 +157,8 @@ fn campaign_needs_pre_votes() {
     scene.cluster.kill(&scene.cluster.world_view().label(leader)).unwrap();
     scene.cluster.advance(Duration::from_secs(5));
     let next = scene.cluster.world_view().ready_leader().unwrap();
-    assert!(
-        scene.cluster.world_view().term_of(follower) > term && caught(&scene.cluster).is_empty()
-    );
+    assert!(scene.cluster.world_view().term_of(follower) > term);
+    assert!(caught(&scene.cluster).is_empty());
 
     let finding = scene.with_watcher(|watcher, world| {
         watcher.election_history = ElectionHistory::default();

@@ -133,10 +133,8 @@ fn loss_of_only_replica_is_reported() {
     workspace.succeeds("put apple red", &["--replicas", "1"]);
     zero_sector(workspace.segment("node2"));
     let said = text(&workspace.run("count", &["--recover", "prefix"]).stderr);
-    assert!(
-        said.contains("the log of node2 was corrupt") && said.contains("no other node has a copy"),
-        "{said}"
-    );
+    assert!(said.contains("the log of node2 was corrupt"), "{said}");
+    assert!(said.contains("no other node has a copy"), "{said}");
 }
 
 #[test]
@@ -189,7 +187,8 @@ fn e101_store_opens_with_restored_format_file() {
     let is_refused_until_restored = |text: String, code: &str, advice: &str| {
         fs::write(&format, text).unwrap();
         let error = open().err().unwrap().to_string();
-        assert!(error.starts_with(code) && error.contains(advice), "{error}");
+        assert!(error.starts_with(code), "{error}");
+        assert!(error.contains(advice), "{error}");
         fs::write(&format, &backup).unwrap();
         assert_eq!(open().unwrap().get("apple").unwrap().as_deref(), Some(&b"red"[..]));
     };

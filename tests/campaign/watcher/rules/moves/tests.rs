@@ -51,7 +51,8 @@ fn topologies_form_one_chain() {
         "from before the checker began"
     );
     assert_eq!(checker.on_agreed(NodeId(1), &record(6, &[1, 2], None)), None);
-    assert!(checker.is_abort(Epoch(6)) && !checker.is_abort(Epoch(5)));
+    assert!(checker.is_abort(Epoch(6)));
+    assert!(!checker.is_abort(Epoch(5)));
     assert_eq!(checker.agreed, 5);
 }
 
