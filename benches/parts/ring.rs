@@ -9,7 +9,7 @@ use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
 use kvsim_core::types::NodeId;
 
 const VNODES: u16 = 128;
-const COPIES: u8 = 3;
+const REPLICAS: u8 = 3;
 
 fn names(nodes: u32) -> Vec<String> {
     (1..=nodes).map(|id| format!("node{id}")).collect()
@@ -59,7 +59,7 @@ fn change(criterion: &mut Criterion) {
         let record = TopologyRecord {
             members: members(nodes),
             change,
-            ..Topology::empty(COPIES, VNODES).next_record()
+            ..Topology::empty(REPLICAS, VNODES).next_record()
         };
         group.bench_function(BenchmarkId::from_parameter(nodes), |bench| {
             bench.iter(|| Topology::new(black_box(record.clone())));

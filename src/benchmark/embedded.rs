@@ -111,7 +111,7 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     let config = &run.settings.cluster;
     let fresh = Manifest {
         clock: ClockKind::Wall,
-        copies: config.replicas,
+        replicas: config.replicas,
         vnodes: config.vnodes,
         cluster_uid: 0,
         has_zones: false,

@@ -267,7 +267,7 @@ impl SharedFlags {
             set_by_flags: sync.into_iter().chain(cache_entries).collect(),
             config: self.config(),
             test_options: Default::default(),
-            copies: self.cluster.replicas.value,
+            replicas: self.cluster.replicas.value,
             vnodes: self.cluster.vnodes.value,
             nodes: self.cluster.nodes.value.map(usize::from),
             zones: self.cluster.zones.clone(),
@@ -304,7 +304,7 @@ impl SharedFlags {
         node::NodeSettings {
             flags,
             data_dir,
-            copies: self.cluster.replicas.value,
+            replicas: self.cluster.replicas.value,
             vnodes: self.cluster.vnodes.value,
             config: self.config().settings(),
             is_alone,

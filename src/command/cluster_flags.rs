@@ -4,7 +4,7 @@
 //! A flag that some subcommand accepts on its own forms a separate group.
 
 use clap::{Args, value_parser};
-use kvsim_core::types::{MAX_COPIES, MAX_NODES};
+use kvsim_core::types::{MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::ClusterConfig;
@@ -65,7 +65,7 @@ pub(crate) struct ReplicasFlag {
         id = "replicas",
         long,
         value_name = "N",
-        value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64)
+        value_parser = value_parser!(u8).range(1..=MAX_REPLICAS as i64)
     )]
     pub value: Option<u8>,
 }

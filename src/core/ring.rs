@@ -52,7 +52,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 pub use self::zone::Zone;
 use crate::types::{
-    DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
+    DEFAULT_REPLICAS, DEFAULT_VNODES, MAX_REPLICAS, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
 };
 
 /// Places keys on named nodes by consistent hashing. It stores no keys.
@@ -88,7 +88,7 @@ pub struct Ring {
     index: PrefixIndex,
     /// Sorted by id.
     nodes: Box<[WeightedNode]>,
-    copies: u8,
+    replicas: u8,
     /// Virtual nodes per unit of weight.
     vnodes: u16,
 }
@@ -137,13 +137,13 @@ impl Ring {
         moves
     }
 
-    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there
-    /// are fewer. `copies` is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
+    /// Builds the ring of `members`, with each key on `replicas` distinct nodes, or on all if there
+    /// are fewer. `replicas` is clamped to 1 to [`MAX_REPLICAS`]. Takes O(t log t) for t tokens.
     ///
     /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
     /// gets the tokens of that label, and the tokens of the others depend on their ids too.
     #[doc(hidden)]
-    pub fn from_members(members: &[Member], copies: u8) -> Ring {
+    pub fn from_members(members: &[Member], replicas: u8) -> Ring {
         let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
         for member in members {
             let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
@@ -157,25 +157,25 @@ impl Ring {
         let mut nodes: Box<[WeightedNode]> =
             members.iter().map(WeightedNode::from_member).collect();
         nodes.sort_by_key(|node| node.id);
-        Ring { nodes, ..Ring::place(claims.collect(), copies) }
+        Ring { nodes, ..Ring::place(claims.collect(), replicas) }
     }
 
     /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
-    fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
+    fn place(mut claims: Vec<(Token, &Member)>, replicas: u8) -> Ring {
         // A token that several members claim goes to the smallest label, regardless of who joined
         // first.
         claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
         claims.dedup_by_key(|(token, _)| *token);
 
         let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
-        let copies = copies.clamp(1, MAX_COPIES as u8);
-        let owners = replicas_by_token(&claims, copies.into());
+        let replicas = replicas.clamp(1, MAX_REPLICAS as u8);
+        let owners = replicas_by_token(&claims, replicas.into());
         Ring {
             index: PrefixIndex::new(&tokens),
             tokens,
             owners,
             nodes: Box::default(),
-            copies,
+            replicas,
             vnodes: DEFAULT_VNODES,
         }
     }
@@ -251,7 +251,7 @@ impl Ring {
         let nodes = nodes
             .into_iter()
             .map(|(name, weight)| WeightedNode::new(name.as_ref(), weight, Zone::default()));
-        Ring::from_nodes(nodes.collect(), DEFAULT_COPIES, DEFAULT_VNODES)
+        Ring::from_nodes(nodes.collect(), DEFAULT_REPLICAS, DEFAULT_VNODES)
     }
 
     /// Sets the number of replicas per key, clamped to `1..=7`.
@@ -264,7 +264,7 @@ impl Ring {
     /// keys more evenly.
     #[must_use]
     pub fn with_vnodes(self, vnodes: u16) -> Ring {
-        Ring::from_nodes(self.nodes.into(), self.copies, vnodes.clamp(1, MAX_VNODES))
+        Ring::from_nodes(self.nodes.into(), self.replicas, vnodes.clamp(1, MAX_VNODES))
     }
 
     /// Adds a node to the smallest [zone](Ring::add_node_in_zone). Returns false, and changes
@@ -297,7 +297,7 @@ impl Ring {
         }
         let mut nodes = self.nodes.to_vec();
         nodes.push(WeightedNode::new(name, weight, Zone::new(zone)));
-        *self = Ring::from_nodes(nodes, self.copies, self.vnodes);
+        *self = Ring::from_nodes(nodes, self.replicas, self.vnodes);
         true
     }
 
@@ -307,7 +307,7 @@ impl Ring {
             return false;
         }
         let others = self.nodes.iter().filter(|node| *node.label != *name);
-        *self = Ring::from_nodes(others.cloned().collect(), self.copies, self.vnodes);
+        *self = Ring::from_nodes(others.cloned().collect(), self.replicas, self.vnodes);
         true
     }
 
@@ -366,7 +366,7 @@ impl Ring {
 
     /// Builds a ring from the first node of each label. Ids are assigned in label order, so the
     /// same nodes give equal rings.
-    fn from_nodes(mut nodes: Vec<WeightedNode>, copies: u8, vnodes: u16) -> Ring {
+    fn from_nodes(mut nodes: Vec<WeightedNode>, replicas: u8, vnodes: u16) -> Ring {
         nodes.sort_by(|one, other| one.label.cmp(&other.label));
         nodes.dedup_by(|one, other| one.label == other.label);
         for (node, id) in nodes.iter_mut().zip(0..) {
@@ -374,14 +374,14 @@ impl Ring {
         }
 
         let members: Vec<_> = nodes.iter().map(|node| node.member(vnodes)).collect();
-        Ring { nodes: nodes.into(), vnodes, ..Ring::from_members(&members, copies) }
+        Ring { nodes: nodes.into(), vnodes, ..Ring::from_members(&members, replicas) }
     }
 }
 
 /// A ring without nodes, with the settings of [`Ring::new`].
 impl Default for Ring {
     fn default() -> Ring {
-        Ring::from_members(&[], DEFAULT_COPIES)
+        Ring::from_members(&[], DEFAULT_REPLICAS)
     }
 }
 
@@ -392,7 +392,7 @@ impl fmt::Debug for Ring {
             self.nodes.iter().map(|node| (&node.label, node.weight, node.zone.name())).collect();
         f.debug_struct("Ring")
             .field("nodes", &nodes)
-            .field("replicas", &self.copies)
+            .field("replicas", &self.replicas)
             .field("vnodes", &self.vnodes)
             .finish()
     }
@@ -529,27 +529,27 @@ fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Toke
 }
 
 /// Returns the replicas of each token.
-fn replicas_by_token(placed: &[(Token, &Member)], copies: usize) -> Box<[Replicas]> {
+fn replicas_by_token(placed: &[(Token, &Member)], replica_count: usize) -> Box<[Replicas]> {
     // The first token follows the last one, so a first lap is needed to find its replicas.
     let mut chosen = Vec::new();
     for (_, member) in placed.iter().rev() {
-        put_first(&mut chosen, member, copies);
+        put_first(&mut chosen, member, replica_count);
     }
 
     let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
     for (replicas, (_, member)) in owners.iter_mut().zip(placed).rev() {
-        put_first(&mut chosen, member, copies);
+        put_first(&mut chosen, member, replica_count);
         *replicas = chosen.iter().map(|replica| replica.id).collect();
     }
     owners
 }
 
 /// Turns the replicas of a token into those of the previous token, which belongs to `first`.
-fn put_first<'a>(replicas: &mut Vec<&'a Member>, first: &'a Member, copies: usize) {
+fn put_first<'a>(replicas: &mut Vec<&'a Member>, first: &'a Member, replica_count: usize) {
     replicas.retain(|replica| replica.id != first.id);
     replicas.insert(0, first);
 
-    if replicas.len() > copies {
+    if replicas.len() > replica_count {
         // Drop the node with the most earlier nodes in its own zone, and the last among equals.
         let rank = |at: usize| {
             replicas[..at].iter().filter(|earlier| earlier.zone == replicas[at].zone).count()

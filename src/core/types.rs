@@ -41,8 +41,8 @@ pub(crate) use intent::TransactionId;
 pub use key::{ByToken, Key, scatter};
 pub(crate) use limits::MAX_TRANSACTION_READ_BYTES;
 pub use limits::{
-    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES,
-    MAX_VALUE_CAP, MAX_VNODES, check_label, check_new_label,
+    DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, DEFAULT_VNODES, LimitError, Limits, MAX_NODES,
+    MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES, check_label, check_new_label,
 };
 pub use named_enum::{named_enum, serde_by_name};
 pub(crate) use transaction::IntentChange;
@@ -417,7 +417,7 @@ pub enum CacheMode {
 }
 
 /// The nodes that hold one token, in preference order.
-pub type Replicas = NodeSet<MAX_COPIES>;
+pub type Replicas = NodeSet<MAX_REPLICAS>;
 
 /// At most `N` distinct nodes in the order of insertion, on the stack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -293,7 +293,7 @@ pub struct Access {
     pub database: u32,
     /// The highest replica count that any client has seen, or 0. Consistency levels use this count,
     /// so that a quorum does not shrink when a replica dies.
-    pub copies: AtomicUsize,
+    pub replicas: AtomicUsize,
     /// A notice about where requests are redirected, while the URL points to a replica.
     pub detour: Mutex<Option<String>>,
 }
@@ -308,7 +308,7 @@ impl Access {
             password: None,
             uses_tls: false,
             database: 0,
-            copies: AtomicUsize::new(0),
+            replicas: AtomicUsize::new(0),
             detour: Mutex::default(),
         }
     }

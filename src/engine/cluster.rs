@@ -14,7 +14,7 @@ use std::thread;
 
 use kvsim_core::ring::{Member, Ring};
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_new_label};
+use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, check_new_label};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
     AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode,
@@ -540,7 +540,7 @@ impl EngineCluster {
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
         // Only a removal may shrink the quorum. The next view recounts the replicas.
-        self.access.copies.store(0, Ordering::Relaxed);
+        self.access.replicas.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
         self.movement(
             name,
@@ -582,7 +582,7 @@ impl EngineCluster {
     ) -> Result<AdminResult, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
-        let replicas = local.replicas.min(MAX_COPIES);
+        let replicas = local.replicas.min(MAX_REPLICAS);
         let ring = |sites: &[Site]| {
             let vnodes = ClusterSettings::default().vnodes;
             // Ports are unique, so they serve as node ids on both rings.

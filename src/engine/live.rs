@@ -212,7 +212,7 @@ impl LiveClient {
         let counted =
             |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
         let nodes = counted(all, "node");
-        let copies = counted(all.min(self.routing.copies.into()), "replica");
+        let replicas = counted(all.min(self.routing.replicas.into()), "replica");
 
         // A node in an older term may still name a leader that has been replaced.
         let newest =
@@ -225,7 +225,7 @@ impl LiveClient {
             "no leader".to_owned()
         };
         Ok(format!(
-            "Connected to {some_of}{nodes}: {} ({copies}, {ring}).",
+            "Connected to {some_of}{nodes}: {} ({replicas}, {ring}).",
             first_names(&reached, MAX_LISTED)
         ))
     }

@@ -107,11 +107,11 @@ fn size(cluster: &Cluster) -> String {
 /// Returns the first line of a script:
 /// `Simulating 3 nodes in memory (3 replicas, quorum 2, seed 1).`
 fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
-    let ClusterConfig { replicas: copies, seed, levels: Levels { read, write }, .. } =
+    let ClusterConfig { replicas: replica_count, seed, levels: Levels { read, write }, .. } =
         *cluster.config();
     let need = |level: Level| level.need(replicas(cluster));
 
-    let mut details = vec![plural(copies.into(), "replica")];
+    let mut details = vec![plural(replica_count.into(), "replica")];
     details.push(match (read, write) {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
         _ => format!("reads need {}, writes need {}", need(read), need(write)),
@@ -178,8 +178,8 @@ fn banner(
 /// Returns the number of replicas that a key has now, or will have once there are nodes.
 fn replicas(cluster: &Cluster) -> usize {
     let nodes = cluster.members().len();
-    let copies = usize::from(cluster.config().replicas);
-    if nodes == 0 { copies } else { copies.min(nodes) }
+    let replicas = usize::from(cluster.config().replicas);
+    if nodes == 0 { replicas } else { replicas.min(nodes) }
 }
 
 fn keys(cluster: &Cluster) -> String {

@@ -16,7 +16,7 @@ pub struct SessionOptions {
     /// The options that no flag sets.
     pub test_options: TestOptions,
     /// `--replicas`, if it was given. A data directory must agree with it.
-    pub copies: Option<u8>,
+    pub replicas: Option<u8>,
     /// `--vnodes`, if it was given. A data directory must agree with it.
     pub vnodes: Option<u16>,
     /// `--nodes`, if it was given. Without it a new cluster has three.

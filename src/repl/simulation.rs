@@ -84,7 +84,7 @@ impl Simulation {
         let mut warning = None;
         if let Some(directory) = &directory {
             warning = stored_settings::load(&*directory.disk, &options.set_by_flags, &mut config)?;
-            backing = directory.backing(options.copies, options.vnodes);
+            backing = directory.backing(options.replicas, options.vnodes);
         }
 
         let (player, mut opened) =

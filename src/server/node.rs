@@ -96,7 +96,7 @@ pub struct NodeSettings {
     /// The data directory; `None` keeps the data in memory.
     pub data_dir: Option<PathBuf>,
     /// `--replicas`, if it was given. The data directory must agree with it.
-    pub copies: Option<u8>,
+    pub replicas: Option<u8>,
     /// `--vnodes`, if it was given. The data directory must agree with it.
     pub vnodes: Option<u16>,
     /// The WAL, cache and request settings. The ring settings apply only to a new cluster.

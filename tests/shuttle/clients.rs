@@ -11,7 +11,7 @@ use shuttle::thread;
 use crate::runner::{play, play_twice};
 
 const KEYS: usize = 2;
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 
 #[test]
 fn concurrent_calls_are_linearizable() {
@@ -143,7 +143,7 @@ impl Run {
     fn new(servers: usize) -> Arc<Run> {
         let store = KeyValueStore::builder()
             .vnodes(2)
-            .replicas(COPIES as u8)
+            .replicas(REPLICAS as u8)
             .cache_entries(1)
             .build()
             .unwrap();
@@ -243,7 +243,7 @@ fn assert_copies(store: &KeyValueStore) {
             .collect();
         let mut owners = store.servers_for_key(&key).unwrap();
         owners.sort();
-        assert_eq!(owners.len(), COPIES.min(servers.len()));
+        assert_eq!(owners.len(), REPLICAS.min(servers.len()));
         let expected = if store.exists(&key).unwrap() { owners } else { Vec::new() };
         assert!(holders.into_iter().eq(&expected), "{key} belongs on {expected:?}");
     }

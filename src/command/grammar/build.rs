@@ -1,6 +1,6 @@
 //! Builds the commands whose arguments and flags need more checks than fit in a row of the table.
 
-use kvsim_core::types::{KeyChange, MAX_COPIES, MAX_NODES};
+use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, SettingName, Ycsb};
 
@@ -19,7 +19,7 @@ pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
         return Err(args.bad_flag("--nodes", "must be from 1 to 1024"));
     }
     let replicas = args.flag("--replicas", count);
-    if replicas.is_some_and(|replicas| !(1..=MAX_COPIES).contains(&replicas)) {
+    if replicas.is_some_and(|replicas| !(1..=MAX_REPLICAS).contains(&replicas)) {
         return Err(args.bad_flag("--replicas", "must be from 1 to 7"));
     }
     Ok(Command::Inspect(InspectCommand::Balance(BalanceOptions {

@@ -7,7 +7,7 @@ use super::{Error, KeyValueStore, open};
 use crate::error::Error as ClusterError;
 use crate::storage::cache::CacheLimit;
 use crate::storage::wal::SyncPolicy;
-use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
+use crate::types::{Level, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES};
 
 /// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
 ///
@@ -33,7 +33,7 @@ pub struct Builder {
     directory: Option<PathBuf>,
     /// Separate from `settings`, because only explicit values must match an existing directory.
     tokens: Option<u16>,
-    copies: Option<u8>,
+    replicas: Option<u8>,
 }
 
 impl Builder {
@@ -51,7 +51,7 @@ impl Builder {
     ///
     /// The number is fixed when a directory is created.
     pub fn replicas(self, replicas: u8) -> Builder {
-        Builder { copies: Some(replicas), ..self }
+        Builder { replicas: Some(replicas), ..self }
     }
 
     /// Stores the data in `path`. The directory is created or recovered as needed, and locked while
@@ -182,13 +182,13 @@ impl Builder {
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {
-        let Builder { mut settings, directory, tokens, copies } = self;
+        let Builder { mut settings, directory, tokens, replicas } = self;
         settings.tokens = tokens.unwrap_or(settings.tokens);
-        settings.copies = copies.unwrap_or(settings.copies);
+        settings.replicas = replicas.unwrap_or(settings.replicas);
 
         let limits = [
             ("vnodes", settings.tokens.into(), MAX_VNODES.into()),
-            ("replicas", settings.copies.into(), MAX_COPIES),
+            ("replicas", settings.replicas.into(), MAX_REPLICAS),
             ("max_value", settings.max_value, MAX_VALUE_CAP),
         ];
         for (setting, given, most) in limits {
@@ -200,7 +200,7 @@ impl Builder {
         let inner = match directory {
             None => open::in_memory(settings),
             Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
-            Some(path) => open::on_disk(&path, settings, (copies, tokens))?,
+            Some(path) => open::on_disk(&path, settings, (replicas, tokens))?,
         };
         Ok(KeyValueStore::start(inner))
     }

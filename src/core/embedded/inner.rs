@@ -54,7 +54,10 @@ impl StoreInner {
         directory: Option<Directory>,
     ) -> StoreInner {
         StoreInner {
-            driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
+            driver: InlineDriver::new(Arc::new(Topology::empty(
+                settings.replicas,
+                settings.tokens,
+            ))),
             settings,
             stripes: LockStripes::new(),
             reservations: Reservations::new(),

@@ -230,24 +230,24 @@ pub fn count(inner: &StoreInner) -> u64 {
     {
         // A write in progress may have reached only some of its servers. Rounding up counts its
         // key.
-        return totals.values.div_ceil(totals.copies);
+        return totals.values.div_ceil(totals.replicas);
     }
 
     let mut keys = 0_u64;
     let mut has_all_copies = true;
     each_key(inner, |_, holders| {
         keys += 1;
-        if totals.is_none_or(|totals| holders.len() as u64 != totals.copies) {
+        if totals.is_none_or(|totals| holders.len() as u64 != totals.replicas) {
             has_all_copies = false;
         }
     });
 
-    // The total is higher than `keys * copies` if a server still has a value of a deleted key. The
+    // The total is higher than `keys * replicas` if a server still has a value of a deleted key. The
     // totals are read again, because a write or a ring change may have raced with the count.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
-        && totals.values == keys * totals.copies
+        && totals.values == keys * totals.replicas
         && ValueTotals::count(inner) == Some(totals)
     {
         inner.complete_at.store(totals.epoch.0, Ordering::Relaxed);
@@ -261,7 +261,7 @@ struct ValueTotals {
     epoch: Epoch,
     values: u64,
     /// The number of copies that each key should have.
-    copies: u64,
+    replicas: u64,
 }
 
 impl ValueTotals {
@@ -285,8 +285,8 @@ impl ValueTotals {
             }
             values += stats.keys;
         }
-        let copies = servers.min(usize::from(inner.settings.copies)).max(1) as u64;
-        Some(ValueTotals { epoch, values, copies })
+        let replicas = servers.min(usize::from(inner.settings.replicas)).max(1) as u64;
+        Some(ValueTotals { epoch, values, replicas })
     }
 }
 

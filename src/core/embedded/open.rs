@@ -54,23 +54,23 @@ pub fn on_disk(
 ) -> Result<StoreInner, Error> {
     let manifest = Manifest {
         clock: ClockKind::Wall,
-        copies: settings.copies,
+        replicas: settings.replicas,
         vnodes: settings.tokens,
         cluster_uid: boot_id::random(),
         has_zones: false,
     };
     let (directory, labels) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;
-    let (given_copies, given_tokens) = set;
-    directory.check_flags(given_copies, given_tokens)?;
+    let (given_replicas, given_tokens) = set;
+    directory.check_flags(given_replicas, given_tokens)?;
     if directory.is_new {
         // The store begins without servers, so there is nothing to wait for.
         directory.finish_creation()?;
     }
 
     // An existing directory keeps its original replica and vnode counts.
-    let Manifest { copies, vnodes: tokens, .. } = directory.format;
-    let settings = StoreSettings { copies, tokens, boot: Some(boot_id::id()), ..settings };
+    let Manifest { replicas, vnodes: tokens, .. } = directory.format;
+    let settings = StoreSettings { replicas, tokens, boot: Some(boot_id::id()), ..settings };
     let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
     recover(inner, &labels)
 }

@@ -3,13 +3,13 @@
 use crate::storage::cache::CacheLimit;
 use crate::storage::store::StoreOptions;
 use crate::storage::wal::{SyncPolicy, WalOptions};
-use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, Level};
+use crate::types::{DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, Level};
 
 /// The settings in force.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
     pub tokens: u16,
-    pub copies: u8,
+    pub replicas: u8,
     pub cache: CacheLimit,
     pub sync: SyncPolicy,
     pub read_level: Level,
@@ -26,7 +26,7 @@ impl Default for StoreSettings {
     fn default() -> StoreSettings {
         StoreSettings {
             tokens: 150,
-            copies: DEFAULT_COPIES,
+            replicas: DEFAULT_REPLICAS,
             cache: CacheLimit::Bytes(32 << 20),
             sync: SyncPolicy::default(),
             read_level: Level::default(),

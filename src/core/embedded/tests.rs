@@ -147,7 +147,7 @@ impl Machine {
     fn open(&self) -> Result<Process, Error> {
         let manifest = Manifest {
             clock: ClockKind::Wall,
-            copies: self.settings.copies,
+            replicas: self.settings.replicas,
             vnodes: VNODES,
             cluster_uid: 1,
             has_zones: false,
@@ -330,7 +330,7 @@ impl Process {
     /// Checks that each key is on exactly its replicas, and that the statistics say so.
     fn check_placement(&self, model: &Model) {
         let store = &self.store;
-        let copies = model.servers.len().min(store.inner().settings.copies.into());
+        let replica_count = model.servers.len().min(store.inner().settings.replicas.into());
         let mut replicas = BTreeMap::new();
         for key in model.items.keys() {
             let servers = store.servers_for_key(key).unwrap();
@@ -359,7 +359,7 @@ impl Process {
         }
         assert_eq!(
             (stats.keys, stats.copies),
-            (replicas.len() as u64, (replicas.len() * copies) as u64)
+            (replicas.len() as u64, (replicas.len() * replica_count) as u64)
         );
     }
 }

@@ -330,7 +330,7 @@ impl StoreInner {
 
     /// Returns the level of a transaction's steps.
     fn majority(&self) -> Level {
-        self.settings.write_level.or_quorum(self.settings.copies)
+        self.settings.write_level.or_quorum(self.settings.replicas)
     }
 
     fn transaction_error(&self, error: TransactionError) -> ClusterError {

@@ -260,8 +260,8 @@ impl StoreInner {
     fn reads_may_miss_writes(&self) -> bool {
         let read = self.settings.read_level;
         let write = self.settings.write_level;
-        // With few servers N is below `copies`, so check every N up to that.
-        (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n)
+        // With few servers N is below `replicas`, so check every N up to that.
+        (1..=usize::from(self.settings.replicas)).any(|n| read.need(n) + write.need(n) <= n)
     }
 
     /// Returns an entry with a new value and the expiry of the old one.

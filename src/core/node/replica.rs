@@ -116,7 +116,7 @@ impl Replica {
         let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
         let adopted = logged.unwrap_or_else(|| {
             let record = topology.record();
-            Arc::new(Topology::empty(record.copies, record.vnodes))
+            Arc::new(Topology::empty(record.replicas, record.vnodes))
         });
         let replica = Replica {
             id,

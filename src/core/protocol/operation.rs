@@ -62,7 +62,7 @@ pub(crate) use update::Goal;
 
 use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
-use crate::types::{Duration, Entry, Key, MAX_COPIES, NodeId, NodeSet, Time, Version};
+use crate::types::{Duration, Entry, Key, MAX_REPLICAS, NodeId, NodeSet, Time, Version};
 
 /// The resend interval: about fifty round trips on a local network. It allows twenty attempts
 /// within the default timeout of one second, without flooding a slow replica.
@@ -72,7 +72,7 @@ pub const RETRY_EVERY: Duration = Duration::from_millis(50);
 pub const WIDEN_AFTER: Duration = Duration::from_millis(10);
 
 /// The maximum number of nodes in a plan: two disjoint replica sets, old and new.
-const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
+const MAX_PLAN_NODES: usize = 2 * MAX_REPLICAS;
 
 /// A subset of a plan's nodes.
 pub type NodeList = NodeSet<MAX_PLAN_NODES>;

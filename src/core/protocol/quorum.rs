@@ -114,7 +114,7 @@ struct Votes {
 }
 
 /// A mask has a bit for every replica a set can have.
-const _: () = assert!(crate::types::MAX_COPIES <= u8::BITS as usize);
+const _: () = assert!(crate::types::MAX_REPLICAS <= u8::BITS as usize);
 
 impl Votes {
     #[inline]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Member, Zone};
-use crate::types::{MAX_COPIES, NodeId, Replicas, Token};
+use crate::types::{MAX_REPLICAS, NodeId, Replicas, Token};
 
 /// Sorted tokens of some members, walked afresh for every key.
 #[derive(Debug)]
@@ -16,12 +16,12 @@ pub struct NaiveRing {
     circle: Vec<(u64, NodeId)>,
     zones: BTreeMap<NodeId, Zone>,
     /// For each rank, the number of a key's replicas that have it. That is the same for all keys.
-    replicas_by_rank: [usize; MAX_COPIES],
+    replicas_by_rank: [usize; MAX_REPLICAS],
 }
 
 impl NaiveRing {
     /// Places the members' tokens. Their labels must differ, as those of a topology do.
-    pub fn new(members: &[Member], copies: u8) -> NaiveRing {
+    pub fn new(members: &[Member], replicas: u8) -> NaiveRing {
         let mut claims = Vec::new();
         for member in members {
             for vnode in 0..member.vnodes {
@@ -29,11 +29,11 @@ impl NaiveRing {
                 claims.push((xxh3_64(&name), member));
             }
         }
-        NaiveRing::place(&claims, copies)
+        NaiveRing::place(&claims, replicas)
     }
 
     /// Places the given tokens. If two members claim the same token, the smaller label gets it.
-    pub(super) fn place(claims: &[(u64, &Member)], copies: u8) -> NaiveRing {
+    pub(super) fn place(claims: &[(u64, &Member)], replicas: u8) -> NaiveRing {
         let mut held: BTreeMap<u64, &Member> = BTreeMap::new();
         for (token, claimant) in claims {
             let holder = held.entry(*token).or_insert(claimant);
@@ -52,8 +52,8 @@ impl NaiveRing {
         // A zone of n nodes has the ranks 0 to n - 1, and the replicas have the lowest of all.
         let mut ranks: Vec<_> = nodes_by_zone.values().flat_map(|nodes| 0..nodes.len()).collect();
         ranks.sort_unstable();
-        let mut replicas_by_rank = [0; MAX_COPIES];
-        for rank in ranks.into_iter().take(usize::from(copies).clamp(1, MAX_COPIES)) {
+        let mut replicas_by_rank = [0; MAX_REPLICAS];
+        for rank in ranks.into_iter().take(usize::from(replicas).clamp(1, MAX_REPLICAS)) {
             replicas_by_rank[rank] += 1;
         }
 
@@ -77,7 +77,7 @@ impl NaiveRing {
         let mut missing = self.replicas_by_rank;
         let mut owners = Replicas::NONE;
         for (_, node) in self.circle[start..].iter().chain(&self.circle[..start]) {
-            if missing == [0; MAX_COPIES] {
+            if missing == [0; MAX_REPLICAS] {
                 break;
             }
             // Counting only replicas suffices: once a zone is skipped, all its later nodes are too.

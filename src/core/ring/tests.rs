@@ -119,7 +119,7 @@ proptest! {
     fn placement_ignores_join_order_and_ids(
         (joined, rejoined) in members()
             .prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
-        copies in 1_u8..=7,
+        replicas in 1_u8..=7,
     ) {
         // The same labels and weights, numbered anew in another order.
         let renumbered: Vec<_> = rejoined
@@ -130,13 +130,13 @@ proptest! {
         let label_of = |node: NodeId, of: &[Member]| {
             of.iter().find(|member| member.id == node).expect("a member").label.clone()
         };
-        let one = Ring::from_members(&joined, copies);
-        let two = Ring::from_members(&renumbered, copies);
+        let one = Ring::from_members(&joined, replicas);
+        let two = Ring::from_members(&renumbered, replicas);
         let named = |ring: &Ring, of: &[Member]| -> Vec<_> {
             ring.tokens().map(|(token, node)| (token, label_of(node, of))).collect()
         };
         prop_assert_eq!(named(&one, &joined), named(&two, &renumbered));
-        prop_assert_eq!(Ring::from_members(&rejoined, copies).fingerprint(), one.fingerprint());
+        prop_assert_eq!(Ring::from_members(&rejoined, replicas).fingerprint(), one.fingerprint());
         for token in borders(&[&one]) {
             let names = |ring: &Ring, of: &[Member]| -> Vec<_> {
                 ring.owners(token).as_slice().iter().map(|node| label_of(*node, of)).collect()
@@ -146,8 +146,8 @@ proptest! {
     }
 
     #[test]
-    fn tokens_are_sorted_unique_and_complete(members in members(), copies in 1_u8..=7) {
-        let ring = Ring::from_members(&members, copies);
+    fn tokens_are_sorted_unique_and_complete(members in members(), replicas in 1_u8..=7) {
+        let ring = Ring::from_members(&members, replicas);
         prop_assert!(
             ring.tokens().zip(ring.tokens().skip(1)).all(|((one, _), (two, _))| one < two)
         );
@@ -173,6 +173,7 @@ fn owners_start_at_next_token_clockwise() {
     let (a, b, c) = (member(1, "a", 1), member(2, "b", 1), member(3, "c", 1));
     let ring =
         Ring::place(vec![(Token(10), &a), (Token(1 << 63), &b), (Token(u64::MAX - 1), &c)], 2);
+
     for (token, owners) in [
         (0, [1, 2]),
         (10, [1, 2]),
@@ -184,6 +185,7 @@ fn owners_start_at_next_token_clockwise() {
     ] {
         assert_eq!(ring.owners(Token(token)), &replicas(&owners), "token {token}");
     }
+
     let spans: Vec<_> = ring.ranges().map(|(range, _)| (range.first.0, range.last.0)).collect();
     assert_eq!(
         spans,
@@ -214,9 +216,9 @@ fn single_member_owns_whole_ring() {
 fn replica_count_is_clamped() {
     let members = cluster("n", 9, 4);
     assert_eq!(Ring::from_members(&members, 0).owners(Token(0)).len(), 1);
-    assert_eq!(Ring::from_members(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
+    assert_eq!(Ring::from_members(&members, u8::MAX).owners(Token(0)).len(), MAX_REPLICAS);
     assert_eq!(NaiveRing::new(&members, 0).owners(Token(0)).len(), 1);
-    assert_eq!(NaiveRing::new(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
+    assert_eq!(NaiveRing::new(&members, u8::MAX).owners(Token(0)).len(), MAX_REPLICAS);
 }
 
 proptest! {
@@ -225,37 +227,37 @@ proptest! {
     #[test]
     fn owners_match_naive_ring(
         members in members(),
-        copies in 1_u8..=7,
+        replicas in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 32),
     ) {
-        let ring = Ring::from_members(&members, copies);
-        let naive = NaiveRing::new(&members, copies);
+        let ring = Ring::from_members(&members, replicas);
+        let naive = NaiveRing::new(&members, replicas);
         for token in borders(&[&ring]).into_iter().chain(anywhere.into_iter().map(Token)) {
             let owners = ring.owners(token);
             prop_assert_eq!(owners, &naive.owners(token));
-            prop_assert_eq!(owners.len(), members.len().min(usize::from(copies)));
+            prop_assert_eq!(owners.len(), members.len().min(usize::from(replicas)));
             let distinct: BTreeSet<_> = owners.as_slice().iter().collect();
             prop_assert_eq!(distinct.len(), owners.len());
         }
     }
 
     #[test]
-    fn owners_match_naive_ring_with_collisions(claims in crowded(), copies in 1_u8..=4) {
+    fn owners_match_naive_ring_with_collisions(claims in crowded(), replicas in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let naive: Vec<_> = claims.iter().map(|(token, at)| (token.0, &members[*at])).collect();
-        let naive = NaiveRing::place(&naive, copies);
-        let ring =
-            Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
+        let naive = NaiveRing::place(&naive, replicas);
+        let placed = claims.iter().map(|(token, at)| (*token, &members[*at]));
+        let ring = Ring::place(placed.collect(), replicas);
         for token in borders(&[&ring]) {
             prop_assert_eq!(ring.owners(token), &naive.owners(token), "at {:?}", token);
         }
     }
 
     #[test]
-    fn ranges_cover_every_token_once(claims in crowded(), copies in 1_u8..=4) {
+    fn ranges_cover_every_token_once(claims in crowded(), replicas in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
-        let ring =
-            Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
+        let placed = claims.iter().map(|(token, at)| (*token, &members[*at]));
+        let ring = Ring::place(placed.collect(), replicas);
         let mut next = Some(0);
         for (range, owners) in ring.ranges() {
             prop_assert_eq!(Some(range.first.0), next);
@@ -274,11 +276,11 @@ proptest! {
 fn check_diff(
     old: &[Member],
     new: &[Member],
-    copies: u8,
+    replicas: u8,
     anywhere: &[u64],
 ) -> Result<(), TestCaseError> {
-    let (from, to) = (Ring::from_members(old, copies), Ring::from_members(new, copies));
-    let (naive_from, naive_to) = (NaiveRing::new(old, copies), NaiveRing::new(new, copies));
+    let (from, to) = (Ring::from_members(old, replicas), Ring::from_members(new, replicas));
+    let (naive_from, naive_to) = (NaiveRing::new(old, replicas), NaiveRing::new(new, replicas));
     let moves = from.diff(&to);
     for token in borders(&[&from, &to]).into_iter().chain(anywhere.iter().copied().map(Token)) {
         let (before, after) = (naive_from.owners(token), naive_to.owners(token));
@@ -344,49 +346,51 @@ proptest! {
     fn join_moves_only_to_new_node(
         members in members(),
         vnodes in 1_u16..=24,
-        copies in 1_u8..=4,
+        replica_count in 1_u8..=4,
         anywhere in prop::collection::vec(any::<u64>(), 16),
     ) {
         let newcomer = member(77, "newcomer", vnodes);
         let joined: Vec<_> = members.iter().cloned().chain([newcomer.clone()]).collect();
-        let before = Ring::from_members(&members, copies);
-        for moved in before.diff(&Ring::from_members(&joined, copies)) {
+        let before = Ring::from_members(&members, replica_count);
+        for moved in before.diff(&Ring::from_members(&joined, replica_count)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
             let replaced = moved.old.without(&moved.new).len();
-            prop_assert_eq!(replaced, usize::from(members.len() >= usize::from(copies)));
+            prop_assert_eq!(replaced, usize::from(members.len() >= usize::from(replica_count)));
         }
-        check_diff(&members, &joined, copies, &anywhere)?;
+        check_diff(&members, &joined, replica_count, &anywhere)?;
     }
 
     #[test]
     fn leave_moves_only_from_leaving_node(
         members in members().prop_filter("someone must leave", |members| !members.is_empty()),
-        copies in 1_u8..=4,
+        replica_count in 1_u8..=4,
         anywhere in prop::collection::vec(any::<u64>(), 16),
     ) {
         let (leaver, rest) = (&members[0], &members[1..]);
-        for moved in Ring::from_members(&members, copies).diff(&Ring::from_members(rest, copies)) {
+        let before = Ring::from_members(&members, replica_count);
+        for moved in before.diff(&Ring::from_members(rest, replica_count)) {
             prop_assert_eq!(moved.old.without(&moved.new), replicas(&[leaver.id.0]));
             let gained = moved.new.without(&moved.old).len();
-            prop_assert_eq!(gained, usize::from(members.len() > usize::from(copies)));
+            prop_assert_eq!(gained, usize::from(members.len() > usize::from(replica_count)));
         }
-        check_diff(&members, rest, copies, &anywhere)?;
+        check_diff(&members, rest, replica_count, &anywhere)?;
     }
 
     #[test]
     fn diff_matches_naive_ring(
         (old, new) in (members(), members()),
-        copies in 1_u8..=7,
+        replicas in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 16),
     ) {
-        check_diff(&old, &new, copies, &anywhere)?;
+        check_diff(&old, &new, replicas, &anywhere)?;
     }
 
     #[test]
-    fn diff_is_exact_with_collisions(one in crowded(), two in crowded(), copies in 1_u8..=4) {
+    fn diff_is_exact_with_collisions(one in crowded(), two in crowded(), replicas in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let place = |claims: &[(Token, usize)]| {
-            Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies)
+            let placed = claims.iter().map(|(token, at)| (*token, &members[*at]));
+            Ring::place(placed.collect(), replicas)
         };
         let (from, to) = (place(&one), place(&two));
         let moves = from.diff(&to);
@@ -431,6 +435,7 @@ fn share_variance_matches_beta_distribution() {
             let strays = shares.iter().map(|share| (share * f64::from(nodes) - 1.0).powi(2));
             squares += strays.sum::<f64>() / f64::from(nodes);
         }
+
         let measured = (squares / f64::from(clusters)).sqrt();
         let (n, v) = (f64::from(nodes), f64::from(vnodes));
         let expected = ((n - 1.0) / (n * v + 1.0)).sqrt();
@@ -446,12 +451,14 @@ fn share_variance_matches_beta_distribution() {
 fn shares_are_proportional_to_vnodes() {
     let vnodes = [128_u16, 256, 512, 1_024];
     let total = f64::from(vnodes.iter().sum::<u16>());
+
     for number in 0..20 {
         let members: Vec<_> = vnodes
             .iter()
             .zip(0..)
             .map(|(v, id)| member(id, &format!("w{number}-{id}"), *v))
             .collect();
+
         for (share, vnodes) in shares(&members).into_iter().zip(vnodes) {
             let expected = f64::from(vnodes) / total;
             let deviation = (expected * (1.0 - expected) / (total + 1.0)).sqrt();
@@ -479,6 +486,7 @@ fn fingerprints_distinguish_rings() {
         Ring::from_members(&[member(1, "b", 1)], 1),
         Ring::from_members(&[member(2, "a", 1)], 1),
     ];
+
     let prints: BTreeSet<_> = rings.iter().map(Ring::fingerprint).collect();
     assert_eq!(prints.len(), rings.len());
     assert_eq!(rings[0].fingerprint(), Ring::from_members(&members, 3).fingerprint());

@@ -47,8 +47,8 @@ use crate::ring::{Member, RangeMove, Ring, Zone, has_zones};
 pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
-    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Token, TokenRange, Version,
-    check_label, named_enum,
+    Epoch, Level, MAX_NODES, MAX_REPLICAS, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
+    Version, check_label, named_enum,
 };
 
 named_enum! {
@@ -132,7 +132,8 @@ pub struct TopologyRecord {
     /// The topology's sequence number.
     pub epoch: Epoch,
     /// The replication factor.
-    pub copies: u8,
+    #[serde(rename = "copies")]
+    pub replicas: u8,
     /// Virtual nodes per unit of weight.
     pub vnodes: u16,
     /// The id of the next node to join. Ids are never reused, so it exceeds every member's id.
@@ -216,10 +217,10 @@ struct RingTransition {
 impl Topology {
     /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so
     /// that every version is above [`Version::ZERO`].
-    pub fn empty(copies: u8, vnodes: u16) -> Topology {
+    pub fn empty(replicas: u8, vnodes: u16) -> Topology {
         Topology::new(TopologyRecord {
             epoch: Epoch(0),
-            copies,
+            replicas,
             vnodes,
             next_node: NodeId(1),
             cleared_before: Version::ZERO,
@@ -234,10 +235,10 @@ impl Topology {
     /// [`Topology::decode`] for untrusted input.
     pub fn new(mut record: TopologyRecord) -> Topology {
         record.members.sort_by_key(|member| member.id);
-        let ring = Ring::from_members(&record.members, record.copies);
+        let ring = Ring::from_members(&record.members, record.replicas);
         let change = record.change.as_mut().map(|(stage, members)| {
             members.sort_by_key(|member| member.id);
-            let next = Ring::from_members(members, record.copies);
+            let next = Ring::from_members(members, record.replicas);
             RingTransition { stage: *stage, moves: ring.diff(&next), ring: next }
         });
         Topology { record, ring, change }
@@ -308,7 +309,7 @@ impl Topology {
 
     /// Returns true if each key is stored on only one node.
     pub fn has_single_copies(&self) -> bool {
-        self.record.copies == 1 || self.record.members.len() == 1
+        self.record.replicas == 1 || self.record.members.len() == 1
     }
 
     /// Returns the nodes of both rings, sorted by id and deduplicated. A reweighted node has its
@@ -487,7 +488,7 @@ impl Need {
         if replicas.is_empty() {
             return Err(NoPlan::NoNodes);
         }
-        // The cast is exact: no level needs more than `MAX_COPIES` replies.
+        // The cast is exact: no level needs more than `MAX_REPLICAS` replies.
         let need = level.need(replicas.len()) as u8;
         if usize::from(need) > replicas.len() {
             return Err(NoPlan::TooFewReplicas { need, replicas: *replicas });
@@ -540,7 +541,7 @@ impl TopologyRecord {
     /// Returns true if all limits hold, all lists are sorted, and each id has one label and one
     /// zone across both rings.
     fn is_sound(&self) -> bool {
-        let has_valid_settings = (1..=MAX_COPIES).contains(&usize::from(self.copies))
+        let has_valid_settings = (1..=MAX_REPLICAS).contains(&usize::from(self.replicas))
             && (1..=MAX_VNODES).contains(&self.vnodes);
         let has_valid_rings = is_valid_ring(&self.members) && is_valid_ring(self.next_members());
         let has_valid_voters = self.voters.len() <= MAX_VOTERS

@@ -88,7 +88,7 @@ pub struct Manifest {
     /// The kind of clock.
     pub clock: ClockKind,
     /// The replication factor.
-    pub copies: u8,
+    pub replicas: u8,
     /// Virtual nodes per unit of weight.
     pub vnodes: u16,
     /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
@@ -373,7 +373,11 @@ impl Directory {
 
     /// Fails with E140 if a flag that the user gave differs from the setting that the directory was
     /// created with.
-    pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
+    pub fn check_flags(
+        &self,
+        replicas: Option<u8>,
+        vnodes: Option<u16>,
+    ) -> Result<(), StorageError> {
         let check = |setting, given: Option<u64>, kept| match given {
             Some(given) if given != kept => Err(StorageError::Contradiction {
                 setting,
@@ -383,7 +387,7 @@ impl Directory {
             }),
             _ => Ok(()),
         };
-        check("replicas", copies.map(u64::from), self.format.copies.into())?;
+        check("replicas", replicas.map(u64::from), self.format.replicas.into())?;
         check("vnodes", vnodes.map(u64::from), self.format.vnodes.into())
     }
 
@@ -409,11 +413,11 @@ impl Manifest {
     /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing.
     fn to_text(self, has_nodes: bool) -> String {
         let nodes = if has_nodes { "some" } else { "none" };
-        let Manifest { clock, copies, vnodes, cluster_uid: uid, has_zones } = self;
+        let Manifest { clock, replicas, vnodes, cluster_uid: uid, has_zones } = self;
         let version = if has_zones { ZONES_VERSION } else { FORMAT_VERSION };
         let clock = clock.name();
         let text = format!(
-            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\n\
+            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {replicas}\n\
              vnodes: {vnodes}\ncluster: {uid:016x}\nnodes: {nodes}\n"
         );
         format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
@@ -425,7 +429,7 @@ impl Manifest {
             |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         let format = Manifest {
             clock: ClockKind::ALL.into_iter().find(|kind| Some(kind.name()) == field("clock"))?,
-            copies: field("copies")?.parse().ok()?,
+            replicas: field("copies")?.parse().ok()?,
             vnodes: field("vnodes")?.parse().ok()?,
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
             has_zones: field("format")?.parse() == Ok(ZONES_VERSION),

@@ -16,11 +16,11 @@ pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
 /// The maximum total size of the values that a transaction returns.
 pub(crate) const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
 /// The default replication factor.
-pub const DEFAULT_COPIES: u8 = 3;
+pub const DEFAULT_REPLICAS: u8 = 3;
 /// The default number of virtual nodes per unit of weight.
 pub const DEFAULT_VNODES: u16 = 128;
 /// The highest replication factor.
-pub const MAX_COPIES: usize = 7;
+pub const MAX_REPLICAS: usize = 7;
 /// The maximum number of nodes in a cluster.
 pub const MAX_NODES: usize = 1_024;
 /// The maximum number of virtual nodes per node.

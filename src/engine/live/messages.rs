@@ -38,7 +38,8 @@ pub(crate) struct StatusPage {
     pub outage: Option<String>,
     pub cluster: ClusterId,
     pub epoch: Epoch,
-    pub copies: u8,
+    #[serde(rename = "copies")]
+    pub replicas: u8,
     #[serde(deserialize_with = "Option::deserialize")]
     pub ring_change: Option<Stage>,
     #[serde(deserialize_with = "Option::deserialize")]
@@ -97,7 +98,8 @@ pub(crate) struct EndedOperations {
 pub(crate) struct RingPage {
     pub cluster: ClusterId,
     pub epoch: Epoch,
-    pub copies: u8,
+    #[serde(rename = "copies")]
+    pub replicas: u8,
     #[serde(deserialize_with = "Option::deserialize")]
     pub ring_change: Option<Stage>,
     /// Empty until the node has joined.
@@ -343,7 +345,8 @@ pub(crate) enum RpcResponse {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct JoinResponse {
     pub cluster: ClusterId,
-    pub copies: u8,
+    #[serde(rename = "copies")]
+    pub replicas: u8,
     pub vnodes: u16,
     /// The number of the joining node.
     pub number: NodeId,

@@ -69,7 +69,7 @@ impl LiveClient {
             .filter(|member| is_named(member) && !before.contains(member));
         let after: Vec<Member> = staying.chain(joined).cloned().collect();
 
-        let mut tracker = MoveTracker::new(&before, &after, self.routing.copies, &stored);
+        let mut tracker = MoveTracker::new(&before, &after, self.routing.replicas, &stored);
         if let Ok(current) = self.stored_keys()
             && tracker.needs_recount(&pairs, current.copies.values().sum())
         {
@@ -77,7 +77,7 @@ impl LiveClient {
             // a change completes only when the new replicas have their keys.
             tracker.recount(&current, |_, _| true);
         }
-        let empty = Topology::empty(self.routing.copies, ClusterSettings::default().vnodes);
+        let empty = Topology::empty(self.routing.replicas, ClusterSettings::default().vnodes);
         let topology =
             Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
         let mut report = tracker.report(&topology, pairs, &[], took);

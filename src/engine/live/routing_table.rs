@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::ring::{Member, Ring};
-use kvsim_core::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
+use kvsim_core::types::{Epoch, Key, MAX_NODES, MAX_REPLICAS, MAX_VNODES, NodeId};
 use kvsim_sim::api::Placement;
 
 use super::NodeAddr;
@@ -20,7 +20,7 @@ pub(crate) struct RoutingTable {
     /// The number of the cluster; `None` for independent nodes.
     pub cluster: Option<u64>,
     pub epoch: Epoch,
-    pub copies: u8,
+    pub replicas: u8,
     pub members: Vec<Member>,
     pub ring: Ring,
     /// The stage of the running ring change.
@@ -32,10 +32,10 @@ impl RoutingTable {
     /// Computes the ring of a node's page. Returns `None` if it has no members, or exceeds the
     /// limits.
     pub fn read(page: &RingPage) -> Option<RoutingTable> {
-        let RingPage { cluster, epoch, copies, ring_change: change, .. } = *page;
+        let RingPage { cluster, epoch, replicas, ring_change: change, .. } = *page;
         // The page comes from the network. Without the limits it could describe a ring too large to
         // build.
-        let is_too_large = usize::from(copies) > MAX_COPIES
+        let is_too_large = usize::from(replicas) > MAX_REPLICAS
             || page.members.iter().any(|it| it.vnodes > MAX_VNODES);
         if page.members.is_empty() || is_too_large {
             return None;
@@ -53,11 +53,11 @@ impl RoutingTable {
             }
         }
 
-        let ring = Ring::from_members(&members, copies);
+        let ring = Ring::from_members(&members, replicas);
         Some(RoutingTable {
             cluster: Some(cluster.0),
             epoch,
-            copies,
+            replicas,
             members,
             ring,
             change,
@@ -75,7 +75,7 @@ impl RoutingTable {
         RoutingTable {
             cluster: None,
             epoch: Epoch(0),
-            copies: 1,
+            replicas: 1,
             members,
             ring,
             change: None,
@@ -181,13 +181,13 @@ mod tests {
         };
         let table = read(|_| ()).unwrap();
         assert_eq!(
-            (table.epoch, table.copies, table.labels()),
+            (table.epoch, table.replicas, table.labels()),
             (Epoch(5), 2, vec!["a".to_owned()])
         );
         let elsewhere =
             read(|page| page.members[0].address = Some("example.org:80".into())).unwrap();
         assert_eq!((table.nodes().len(), elsewhere.nodes().len()), (1, 0));
-        assert!(read(|page| page.copies = 200).is_none());
+        assert!(read(|page| page.replicas = 200).is_none());
         assert!(read(|page| page.members[0].vnodes = u16::MAX).is_none());
         assert!(read(|page| page.members.clear()).is_none());
     }

@@ -95,8 +95,8 @@ impl ValkeyClient {
             return Err(error(ErrorCode::NoNodes, message, "assign all slots first"));
         };
 
-        let copies = access.copies.load(Ordering::Relaxed).max(map.copies.unwrap_or(0));
-        if copies == 0 && matches!(request.level, Level::Quorum | Level::All) {
+        let replicas = access.replicas.load(Ordering::Relaxed).max(map.replicas.unwrap_or(0));
+        if replicas == 0 && matches!(request.level, Level::Quorum | Level::All) {
             let message = format!(
                 "this user may not see the replicas, so kvsim cannot tell how many `{}` needs",
                 request.level.name()
@@ -105,9 +105,9 @@ impl ValkeyClient {
                         (in a cluster, also `+cluster|nodes`)";
             return Err(error(ErrorCode::AccessDenied, message, hint));
         }
-        let needed = request.level.need(copies);
+        let needed = request.level.need(replicas);
         let reachable = shard.nodes.len();
-        if needed > reachable && map.copies.is_some() {
+        if needed > reachable && map.replicas.is_some() {
             let message = format!(
                 "{needed} nodes must confirm the write, but the key's shard has only {reachable}"
             );
@@ -181,7 +181,7 @@ impl Client for ValkeyClient {
         self.map = None;
         // This user sees only one node. That suffices for the session's own keys, but a full scan
         // would be incomplete.
-        if prefix.is_empty() && self.map()?.copies.is_none() {
+        if prefix.is_empty() && self.map()?.replicas.is_none() {
             let node = self.map()?.members[0].clone();
             if self.with(&node, Server::ask)?.is_cluster {
                 return Err(hidden_nodes("list all keys"));
@@ -330,7 +330,7 @@ fn redirection(
     request: &Request,
 ) -> Result<Attempt, Error> {
     let map = SlotMap::fetch(connection, access)?;
-    if map.copies.is_none() {
+    if map.replicas.is_none() {
         return Err(hidden_nodes("reach the node of this key"));
     }
     if let Some(receiver) = map.migrating.get(&redis_keyslot(request.key.bytes())) {

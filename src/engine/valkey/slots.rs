@@ -24,7 +24,7 @@ pub struct SlotMap {
     /// one.
     pub is_ok: bool,
     /// The number of nodes that should hold a key. `None` if the user may not see the other nodes.
-    pub copies: Option<usize>,
+    pub replicas: Option<usize>,
     /// The slots being migrated key by key, each with its destination.
     pub migrating: BTreeMap<u16, Endpoint>,
 }
@@ -62,8 +62,8 @@ impl SlotMap {
             }
         };
 
-        access.copies.fetch_max(map.copies.unwrap_or(0), Ordering::Relaxed);
-        if asked.is_named && map.copies.is_some() {
+        access.replicas.fetch_max(map.replicas.unwrap_or(0), Ordering::Relaxed);
+        if asked.is_named && map.replicas.is_some() {
             let primaries = match &map.shards[..] {
                 [shard] => format!("its primary {}", shard.nodes[0].name),
                 _ => "the primaries of its cluster".to_owned(),
@@ -78,13 +78,13 @@ impl SlotMap {
 
     /// Returns the slot map of a node that reports no other nodes.
     pub fn alone(node: &Endpoint) -> SlotMap {
-        SlotMap { copies: None, ..SlotMap::from_shard(vec![node.clone()]) }
+        SlotMap { replicas: None, ..SlotMap::from_shard(vec![node.clone()]) }
     }
 
     fn from_shard(nodes: Vec<Endpoint>) -> SlotMap {
-        let copies = Some(nodes.len());
+        let replicas = Some(nodes.len());
         let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone() }];
-        SlotMap { members: nodes, shards, is_ok: true, copies, migrating: BTreeMap::new() }
+        SlotMap { members: nodes, shards, is_ok: true, replicas, migrating: BTreeMap::new() }
     }
 
     fn from_primary(info: &str, primary: &Endpoint) -> SlotMap {
@@ -193,7 +193,7 @@ impl SlotMap {
             .count();
         let sizes = || shards.iter().map(|shard| shard.nodes.len());
         let mean = (sizes().sum::<usize>() + replaced).div_ceil(shards.len().max(1));
-        let copies = Some(sizes().max().unwrap_or(1).max(mean));
+        let replicas = Some(sizes().max().unwrap_or(1).max(mean));
 
         let receiver = |(slot, id): &(u16, &str)| {
             Some((*slot, lines.iter().find(|line| line.id == *id)?.endpoint.clone()))
@@ -201,7 +201,7 @@ impl SlotMap {
         let migrating =
             lines.iter().flat_map(|line| &line.migrating).filter_map(receiver).collect();
         let members = lines.iter().map(|line| line.endpoint.clone()).collect();
-        SlotMap { members, shards, is_ok: false, copies, migrating }
+        SlotMap { members, shards, is_ok: false, replicas, migrating }
     }
 
     /// Returns `node` with its current id. Replication ids can change, for example on restart.
@@ -353,7 +353,7 @@ c localhost:7001@1 master - 0 0 3 connected 200-16383
     fn replaced_primary_counts_as_a_copy() {
         let text = "a :1@1 myself,master - 0 0 2 connected 0-16383\n\
                     b db:2@1 master,fail - 0 0 1 disconnected";
-        assert_eq!(SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).copies, Some(2));
+        assert_eq!(SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).replicas, Some(2));
     }
 
     #[test]

@@ -32,7 +32,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use hyper::body::Frame;
 use kvsim_core::types::clock::boot_id::random;
-use kvsim_core::types::{ErrorCode, MAX_COPIES, MAX_VNODES, Time};
+use kvsim_core::types::{ErrorCode, MAX_REPLICAS, MAX_VNODES, Time};
 use kvsim_sim::api::recording::Recording;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -409,7 +409,8 @@ async fn completions(ui: Ui, body: Body) -> Result<Response, HttpError> {
 
 async fn other_ring(body: Body) -> Result<OtherRing, HttpError> {
     let ring: OtherRing = parse(body).await?;
-    if (1..=MAX_VNODES).contains(&ring.vnodes) && (1..=MAX_COPIES).contains(&ring.replicas.into()) {
+    if (1..=MAX_VNODES).contains(&ring.vnodes) && (1..=MAX_REPLICAS).contains(&ring.replicas.into())
+    {
         return Ok(ring);
     }
     Err(HttpError::bad_request(

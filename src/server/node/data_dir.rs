@@ -58,19 +58,19 @@ impl NodeDir {
         settings: &NodeSettings,
         joined: Option<&JoinResponse>,
     ) -> Result<NodeDir, NodeError> {
-        let (copies, vnodes) = match joined {
-            Some(joined) => (joined.copies, joined.vnodes),
+        let (replicas, vnodes) = match joined {
+            Some(joined) => (joined.replicas, joined.vnodes),
             None => (settings.config.replicas, settings.config.vnodes),
         };
         let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let fresh =
-            Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid, has_zones: false };
+            Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid, has_zones: false };
         let (directory, labels) = match &settings.data_dir {
             Some(path) => Directory::open(path, &fresh)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
         };
-        directory.check_flags(settings.copies, settings.vnodes)?;
+        directory.check_flags(settings.replicas, settings.vnodes)?;
 
         let given = settings.label();
         check_label(&given).map_err(Error::from)?;
@@ -98,7 +98,7 @@ impl NodeDir {
             label,
             number: None,
             has_wal,
-            topology: Topology::empty(copies, vnodes),
+            topology: Topology::empty(replicas, vnodes),
             recovery_note: None,
         };
 
@@ -245,8 +245,8 @@ impl NodeDir {
     /// Returns the initial topology: a one-node ring for a founder, otherwise empty. A newer one in
     /// the WAL wins.
     fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
-        let Manifest { copies, vnodes, .. } = self.directory.format;
-        let empty = Topology::empty(copies, vnodes).record().clone();
+        let Manifest { replicas, vnodes, .. } = self.directory.format;
+        let empty = Topology::empty(replicas, vnodes).record().clone();
         if !is_founder {
             return empty;
         }
@@ -283,7 +283,7 @@ mod tests {
             );
             let config = ClusterSettings::default();
             let settings =
-                NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone };
+                NodeSettings { flags, data_dir, replicas: None, vnodes: None, config, is_alone };
             let dir = NodeDir::open(&settings, None).unwrap();
             dir.open_node(
                 me,

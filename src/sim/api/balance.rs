@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::ring::{Member, Ring, weighted_vnodes};
-use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_VNODES, Key, NodeId, Token};
+use kvsim_core::types::{DEFAULT_REPLICAS, DEFAULT_VNODES, Key, NodeId, Token};
 use serde::Serialize;
 
 use super::Error;
@@ -77,7 +77,7 @@ impl BalanceReport {
         let input = BalanceInput {
             members: Vec::new(),
             vnodes: DEFAULT_VNODES,
-            replicas: DEFAULT_COPIES,
+            replicas: DEFAULT_REPLICAS,
             keys: Vec::new(),
         };
         input.measure(options, &|| Ok(()))

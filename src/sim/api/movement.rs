@@ -17,7 +17,7 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring, has_zones};
 use kvsim_core::types::prose::{first_names, list};
 use kvsim_core::types::{
-    Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
+    Duration, Epoch, Key, MAX_REPLICAS, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
 
 use super::fair_share::fair_shares_of_members;
@@ -89,22 +89,22 @@ impl MoveTracker {
             Change::ForceRemove(nodes) => after.retain(|member| !nodes.contains(&member.id)),
             _ => return None,
         }
-        Some(MoveTracker::new(before, &after, topology.record().copies, stored))
+        Some(MoveTracker::new(before, &after, topology.record().replicas, stored))
     }
 
     /// Counts the keys that must move when the members `before` become the members `after`.
     pub fn new(
         before: &[Member],
         after: &[Member],
-        copies: u8,
+        replicas: u8,
         stored: &StoredKeys,
     ) -> MoveTracker {
         let (smaller, larger) =
             if before.len() > after.len() { (after, before) } else { (before, after) };
         let members: Vec<Member> =
             larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
-        let old = MemberSet::new(before, copies);
-        let new = MemberSet::new(after, copies);
+        let old = MemberSet::new(before, replicas);
+        let new = MemberSet::new(after, replicas);
         let keys = &stored.keys;
 
         let KeyMoves { moved_keys, minimum, modulo_moved, primaries } = old.moves_to(&new, keys);
@@ -119,12 +119,12 @@ impl MoveTracker {
             named_keys.clear();
         }
 
-        let shares = larger.iter().zip(fair_shares_of_members(larger, copies.into()));
+        let shares = larger.iter().zip(fair_shares_of_members(larger, replicas.into()));
         let fair_share =
             shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
 
-        // With no more nodes than copies, every node holds every key, whatever its weight.
-        let all_hold_all = larger.len() <= usize::from(copies);
+        // With no more nodes than replicas, every node holds every key, whatever its weight.
+        let all_hold_all = larger.len() <= usize::from(replicas);
         let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
 
         let zone = match &members[..] {
@@ -140,7 +140,7 @@ impl MoveTracker {
             named_keys,
             minimum,
             // The nodes' own counts would include the copies that a paused node has yet to drop.
-            copies: (keys.len() * old.copies.max(new.copies)) as u64,
+            copies: (keys.len() * old.replicas.max(new.replicas)) as u64,
             fair_share,
             modulo_moved,
             new_primaries: placement_matters.then(|| primaries.totals()),
@@ -150,7 +150,7 @@ impl MoveTracker {
         MoveTracker {
             before: old,
             after: new,
-            replicas: copies,
+            replicas,
             members,
             expected,
             keys: keys.len(),
@@ -206,7 +206,7 @@ impl MoveTracker {
     /// the prediction.
     pub fn needs_recount(&self, pairs: &[PairReport], held: u64) -> bool {
         self.transferred(pairs) != self.expected.minimum
-            || held != (self.keys * self.after.copies) as u64
+            || held != (self.keys * self.after.replicas) as u64
     }
 
     /// Counts again with the keys that are `stored` after the change. `holds` tells whether a node
@@ -243,7 +243,7 @@ impl MoveTracker {
 
         report.notes.extend(lost_keys_note(&list(&report.nodes), lost));
 
-        let wanted = usize::from(topology.record().copies);
+        let wanted = usize::from(topology.record().replicas);
         let members = &topology.record().members;
         let is_removal = members.iter().all(|member| !self.members.contains(member));
         if is_removal && (1..wanted).contains(&members.len()) {
@@ -332,10 +332,10 @@ pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
 
 /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and
 /// the next ones. `members` must be sorted by label.
-pub(super) fn owners_by_modulo(members: &[Member], copies: usize, token: Token) -> Replicas {
+pub(super) fn owners_by_modulo(members: &[Member], replicas: usize, token: Token) -> Replicas {
     let Some(first) = token.0.checked_rem(members.len() as u64) else { return Replicas::NONE };
     let (before, from) = members.split_at(first as usize);
-    from.iter().chain(before).take(copies).map(|member| member.id).collect()
+    from.iter().chain(before).take(replicas).map(|member| member.id).collect()
 }
 
 /// The members before or after a change, with two ways to place keys on them.
@@ -344,19 +344,19 @@ struct MemberSet {
     ring: NaiveRing,
     /// Sorted by label.
     members: Vec<Member>,
-    copies: usize,
+    replicas: usize,
 }
 
 impl MemberSet {
-    fn new(members: &[Member], copies: u8) -> MemberSet {
-        let ring = NaiveRing::new(members, copies);
+    fn new(members: &[Member], replicas: u8) -> MemberSet {
+        let ring = NaiveRing::new(members, replicas);
         let mut members = members.to_vec();
         members.sort_by(|one, other| one.label.cmp(&other.label));
-        MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
+        MemberSet { ring, replicas: members.len().min(replicas.into()).min(MAX_REPLICAS), members }
     }
 
     fn by_modulo(&self, key: &Key) -> Replicas {
-        owners_by_modulo(&self.members, self.copies, key.token())
+        owners_by_modulo(&self.members, self.replicas, key.token())
     }
 
     /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N`
@@ -460,7 +460,7 @@ impl RingPlan {
         } else {
             after.retain(|member| !tracker.members.contains(member));
         }
-        let ring = Ring::from_members(&after, topology.record().copies);
+        let ring = Ring::from_members(&after, topology.record().replicas);
 
         // Add up the copies that each donor would send to each receiver.
         let mut moved = TransferStats::default();
@@ -507,7 +507,7 @@ impl RingPlan {
                 let copies = is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0));
                 NodeLoad { tokens: member.vnodes, zone: Some(&member.zone), copies }
             });
-            balance(held, topology.record().copies.into())
+            balance(held, topology.record().replicas.into())
         };
 
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());

@@ -303,9 +303,9 @@ impl RecordedEvent {
         let listed = |members: &[Member]| RingMember::all(members, &everyone);
         let members = listed(&record.members);
         RecordedEvent::Ring {
-            id: content_id(&(&members, record.copies)),
+            id: content_id(&(&members, record.replicas)),
             epoch: record.epoch.0,
-            replicas: record.copies,
+            replicas: record.replicas,
             members,
             next: record.change.as_ref().map(|(_, members)| listed(members)),
             stage: topology.stage().map(Stage::name),

@@ -5,7 +5,7 @@ use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{
-    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum,
+    DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, DEFAULT_VNODES, Duration, Level, Levels, named_enum,
 };
 use serde::Serialize;
 
@@ -40,7 +40,7 @@ pub struct ClusterSettings {
 impl Default for ClusterSettings {
     fn default() -> ClusterSettings {
         ClusterSettings {
-            replicas: DEFAULT_COPIES,
+            replicas: DEFAULT_REPLICAS,
             vnodes: DEFAULT_VNODES,
             cache_entries: 1_000,
             sync: SyncPolicy::Interval,

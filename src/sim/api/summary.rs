@@ -226,25 +226,25 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
     shares(ring, 1)
 }
 
-/// Returns the share of the hash space for which each node is among the first `copies` replicas.
-pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+/// Returns the share of the hash space for which each node is among the first `replica_count` replicas.
+pub(super) fn shares(ring: &Ring, replica_count: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {
         // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64
         // holds.
         let span = u128::from(range.last.0 - range.first.0) + 1;
-        for node in owners.as_slice().iter().take(copies) {
+        for node in owners.as_slice().iter().take(replica_count) {
             *hashes.entry(*node).or_default() += span;
         }
     }
     hashes.into_iter().map(|(node, span)| (node, span as f64 / (1u128 << 64) as f64)).collect()
 }
 
-/// Returns the number of `keys` for which each node is among the first `copies` replicas.
-pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
+/// Returns the number of `keys` for which each node is among the first `replica_count` replicas.
+pub fn copies_by_node(keys: &[Key], ring: &Ring, replica_count: usize) -> BTreeMap<NodeId, u64> {
     let mut counts = BTreeMap::new();
     for key in keys {
-        for node in ring.owners(key.token()).as_slice().iter().take(copies) {
+        for node in ring.owners(key.token()).as_slice().iter().take(replica_count) {
             *counts.entry(*node).or_default() += 1;
         }
     }

@@ -359,7 +359,7 @@ fn start_recovered(
         cluster.world.faults.skew_outlived = scan.time + MAX_AHEAD;
     }
     cluster.world.reopened_after = Some((scan.time, scan.term));
-    cluster.world.config.replicas = newest.record().copies;
+    cluster.world.config.replicas = newest.record().replicas;
     cluster.world.config.vnodes = newest.record().vnodes;
     cluster.world.topology = Arc::clone(newest);
 

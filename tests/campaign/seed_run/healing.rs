@@ -102,10 +102,10 @@ impl SeedRun<'_> {
         self.check()?;
 
         // One level for each number of replicas that a level can ask for.
-        let copies = self.copies();
+        let replicas = self.replica_count();
         let candidates = [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three];
-        let levels = (1..=copies)
-            .filter_map(|need| candidates.into_iter().find(|level| level.need(copies) == need));
+        let levels = (1..=replicas)
+            .filter_map(|need| candidates.into_iter().find(|level| level.need(replicas) == need));
         self.use_keys(&self.clients.keys.clone(), levels, true)?;
         self.check_progress()?;
 
@@ -159,7 +159,7 @@ impl SeedRun<'_> {
         self.cluster.inspect().nodes().into_iter().map(|node| node.id)
     }
 
-    fn copies(&self) -> usize {
+    fn replica_count(&self) -> usize {
         usize::from(self.plan.config.replicas).min(self.labels().count())
     }
 
@@ -174,7 +174,7 @@ impl SeedRun<'_> {
         // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
 
-        let minority = self.copies().saturating_sub(1) / 2;
+        let minority = self.replica_count().saturating_sub(1) / 2;
         nodes.into_iter().take(minority).map(|node| node.id).collect()
     }
 
@@ -417,7 +417,7 @@ impl SeedRun<'_> {
         let ahead = self.cluster.world_view().newest_version().time.since(self.cluster.now());
         self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
 
-        let copies = self.copies();
+        let replicas = self.replica_count();
         let verbs = if can_read { "put, get and del" } else { "put" };
         for level in levels {
             self.say(format!(
@@ -429,10 +429,10 @@ impl SeedRun<'_> {
             // One level tries the empty value.
             let value = if level == Level::All { "" } else { level.name() }.as_bytes();
             // Only majorities are sure to overlap. At a lower level, a read may miss the write.
-            let is_majority = 2 * level.need(copies) > copies;
+            let is_majority = 2 * level.need(replicas) > replicas;
 
             self.on_every_key(keys, &|cluster, key| cluster.start_put(key, value, &options))?;
-            if can_read && level.need(copies) == copies {
+            if can_read && level.need(replicas) == replicas {
                 self.check_listing(keys)?;
             }
             if can_read {

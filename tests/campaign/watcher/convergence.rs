@@ -112,9 +112,9 @@ pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
         // A ring with few members has fewer replicas than configured. During a change, the smaller
         // ring counts.
         let next = record.change.as_ref().map_or(usize::MAX, |(_, members)| members.len());
-        let copies = usize::from(record.copies).min(record.members.len()).min(next);
+        let replicas = usize::from(record.replicas).min(record.members.len()).min(next);
         // In the worst case, all absent nodes are replicas of one key.
-        2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
+        2 * absent.len() < replicas && can_elect(&record.voters) && record.dead.is_empty()
     };
 
     let known = world

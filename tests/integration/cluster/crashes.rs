@@ -531,9 +531,9 @@ fn voters(cluster: &Cluster) -> Vec<String> {
 fn directory_keeps_its_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing = |copies, vnodes| Backing::Directory {
+    let backing = |replicas, vnodes| Backing::Directory {
         locked: LockedDir::lock(&path).unwrap(),
-        replicas: copies,
+        replicas,
         vnodes,
         new_uid: 7,
     };

@@ -18,8 +18,8 @@ use kvsim_sim::cluster::Backing;
 use super::workload::assert_sound;
 use super::*;
 
-fn copies(copies: u8, seed: u64) -> ClusterConfig {
-    ClusterConfig { replicas: copies, ..small(seed) }
+fn with_replicas(replicas: u8, seed: u64) -> ClusterConfig {
+    ClusterConfig { replicas, ..small(seed) }
 }
 
 fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
@@ -31,7 +31,7 @@ fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
 /// Keys that only this node holds are lost, and the loss is reported.
 #[test]
 fn forced_removal_completes_despite_restart() {
-    let mut cluster = cluster_of(4, copies(3, 5));
+    let mut cluster = cluster_of(4, with_replicas(3, 5));
     fill(&mut cluster, 10);
     let (one, alone) = (Some(Level::One), cluster.locate(b"alone").unwrap().replicas[0].clone());
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != alone).collect();
@@ -65,7 +65,7 @@ fn appoint_without(cluster: &mut Cluster, node: &str) {
 
 /// Returns two nodes with ten keys. node1, the only voter, is down.
 fn without_its_voter() -> Cluster {
-    let mut cluster = cluster_of(2, copies(3, 5));
+    let mut cluster = cluster_of(2, with_replicas(3, 5));
     fill(&mut cluster, 10);
     cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
@@ -173,7 +173,7 @@ fn appointment_is_above_all_that_the_dead_have_done() {
 /// The keys would come back. The operator's rule forbids that, and the hint is the way out.
 #[test]
 fn survivors_must_know_the_last_clear() {
-    let mut cluster = cluster_of(3, copies(3, 5));
+    let mut cluster = cluster_of(3, with_replicas(3, 5));
     fill(&mut cluster, 10);
     super::clear_unknown_to(&mut cluster, "node3");
     let dead = killed(&mut cluster, &[1, 2]);
@@ -194,7 +194,7 @@ fn survivors_must_know_the_last_clear() {
 
 #[test]
 fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
-    let mut cluster = cluster_of(2, copies(3, 5));
+    let mut cluster = cluster_of(2, with_replicas(3, 5));
     fill(&mut cluster, 10);
     cluster.start_add_node("node3", 1.0).unwrap();
     while cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_none() {
@@ -216,7 +216,7 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
 /// Returns a cluster with 20 keys in which a node joins or `leaver` leaves, and the `dead` have
 /// died at the stage `at`.
 fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stage) -> Cluster {
-    let mut cluster = cluster_of(nodes, ClusterConfig { vnodes: 4, ..copies(replicas, 5) });
+    let mut cluster = cluster_of(nodes, ClusterConfig { vnodes: 4, ..with_replicas(replicas, 5) });
     fill(&mut cluster, 20);
     cluster.advance(Duration::SECOND);
     match leaver {
@@ -274,7 +274,7 @@ fn appointment_ignores_leader_without_majority() {
 /// term.
 #[test]
 fn appointed_leader_may_have_a_lower_term() {
-    let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..copies(3, 5) });
+    let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..with_replicas(3, 5) });
     cluster.advance(Duration::SECOND);
     cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
@@ -310,7 +310,7 @@ fn node_that_a_change_gave_up_is_not_started_again() {
 /// The leader takes it for dead, and would remove it with all the writes that only it has.
 #[test]
 fn running_node_is_not_removed_by_force() {
-    let mut cluster = cluster_of(4, copies(3, 5));
+    let mut cluster = cluster_of(4, with_replicas(3, 5));
     let sides = [vec!["node4".to_owned()], ["node1", "node2", "node3"].map(str::to_owned).into()];
     cluster.partition(&sides, false).unwrap();
     cluster.advance(Duration::from_secs(10));
@@ -324,7 +324,7 @@ fn dead_nodes_are_removed_together() {
     for (nodes, of, dead) in
         [(5, 3, [1, 2].as_slice()), (4, 2, &[2, 3]), (5, 3, &[1, 3, 4]), (3, 3, &[1, 3])]
     {
-        let mut cluster = cluster_of(nodes, copies(of, 5));
+        let mut cluster = cluster_of(nodes, with_replicas(of, 5));
         fill(&mut cluster, 80);
         let labels = killed(&mut cluster, dead);
         let left = cluster.inspect().count();
@@ -356,7 +356,7 @@ fn dead_nodes_are_removed_together() {
 
 #[test]
 fn error_names_other_dead_nodes() {
-    let mut cluster = cluster_of(5, copies(3, 9));
+    let mut cluster = cluster_of(5, with_replicas(3, 9));
     fill(&mut cluster, 60);
     let both = killed(&mut cluster, &[1, 2]);
     let error = run_line(&mut cluster, "removenode node1 --force").unwrap_err();
@@ -374,7 +374,7 @@ fn error_names_other_dead_nodes() {
 
 #[test]
 fn error_names_a_whole_lost_majority() {
-    let mut cluster = cluster_of(5, copies(3, 9));
+    let mut cluster = cluster_of(5, with_replicas(3, 9));
     killed(&mut cluster, &[1, 2, 3]);
     let hint = hint_of(&mut cluster, "removenode node1 --force");
     assert!(hint.ends_with("`removenode node1 node2 node3 --force`"), "{hint}");
@@ -384,7 +384,7 @@ fn error_names_a_whole_lost_majority() {
 /// node must remain.
 #[test]
 fn batch_removal_rejects_invalid_node_sets() {
-    let mut cluster = cluster_of(4, copies(3, 3));
+    let mut cluster = cluster_of(4, with_replicas(3, 3));
     fill(&mut cluster, 20);
     let mut labels = killed(&mut cluster, &[1, 2]);
     let code = |result: Result<_, Error>| result.map(|_: RingChangeReport| ()).unwrap_err().code();
@@ -417,7 +417,7 @@ fn batch_removal_rejects_invalid_node_sets() {
 
 #[test]
 fn plan_matches_forced_removal() {
-    let mut cluster = cluster_of(6, copies(3, 8));
+    let mut cluster = cluster_of(6, with_replicas(3, 8));
     fill(&mut cluster, 100);
     let labels = killed(&mut cluster, &[2, 5]);
     let plan = cluster.inspect().plan_remove_nodes(&labels).unwrap();
@@ -447,7 +447,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
     for seed in 1..=40 {
         let mut rng = Rng::from_seed(seed);
         let (nodes, of) = (3 + rng.below(5), 1 + rng.below(5));
-        let mut cluster = cluster_of(nodes as u32, copies(of as u8, seed));
+        let mut cluster = cluster_of(nodes as u32, with_replicas(of as u8, seed));
         let mut down: Vec<u64> = Vec::new();
         let mut puts: Vec<(String, u64, Vec<_>)> = Vec::new();
         for step in 0..60 {
@@ -581,7 +581,7 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
 /// that node1 has lost.
 #[test]
 fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
-    let mut cluster = cluster_of(2, copies(3, 5));
+    let mut cluster = cluster_of(2, with_replicas(3, 5));
     cluster.advance(Duration::SECOND);
     cluster.rig().back_up("node1").unwrap();
     for _ in 0..3 {

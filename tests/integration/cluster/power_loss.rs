@@ -364,12 +364,12 @@ fn closed_cluster_needs_no_note_of_power_losses() {
 /// The checker counts the replicas at the time of the power loss, not those that joined later.
 #[test]
 fn reported_loss_stays_legal_after_growth() {
-    for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
+    for (nodes, replicas, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;
         for seed in 0..10 {
             let mut cluster = cluster_of(
                 nodes,
-                ClusterConfig { sync: SyncPolicy::Never, replicas: copies, ..small(seed) },
+                ClusterConfig { sync: SyncPolicy::Never, replicas, ..small(seed) },
             );
             cluster.advance(Duration::from_secs(5));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();

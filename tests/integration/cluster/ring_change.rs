@@ -43,11 +43,11 @@ type Flight = (NodeId, u64, Request);
 type RequestFilter = fn(&Request) -> bool;
 
 impl World {
-    fn new(copies: u8) -> World {
+    fn new(replicas: u8) -> World {
         World {
             disk: Arc::new(MemoryDisk::default()),
             replicas: BTreeMap::new(),
-            topology: Arc::new(Topology::empty(copies, 16)),
+            topology: Arc::new(Topology::empty(replicas, 16)),
             down: BTreeSet::new(),
             dies_at: None,
             now: Time(1_000),
@@ -57,8 +57,8 @@ impl World {
         }
     }
 
-    fn with_nodes(copies: u8, nodes: u32) -> World {
-        let mut world = World::new(copies);
+    fn with_nodes(replicas: u8, nodes: u32) -> World {
+        let mut world = World::new(replicas);
         for _ in 0..nodes {
             world.grow();
         }
@@ -217,7 +217,7 @@ impl World {
     fn assert_placed(&self, keys: std::ops::Range<u32>, age: u32) {
         assert_eq!(self.topology.stage(), None);
         let record = self.topology.record();
-        let ring = NaiveRing::new(&record.members, record.copies);
+        let ring = NaiveRing::new(&record.members, record.replicas);
         for key in keys.map(key) {
             let owners = ring.owners(key.token());
             for node in self.replicas.keys().filter(|node| !self.down.contains(node)) {
@@ -231,8 +231,10 @@ impl World {
     /// Copies that must move between two rings, key by key.
     fn minimum(&self, before: &[Member], keys: std::ops::Range<u32>) -> u64 {
         let record = self.topology.record();
-        let (old, new) =
-            (NaiveRing::new(before, record.copies), NaiveRing::new(&record.members, record.copies));
+        let (old, new) = (
+            NaiveRing::new(before, record.replicas),
+            NaiveRing::new(&record.members, record.replicas),
+        );
         keys.map(|n| key(n).token())
             .map(|token| new.owners(token).without(&old.owners(token)).len() as u64)
             .sum()
@@ -258,8 +260,8 @@ fn copied(moved: &TransferStats) -> u64 {
 
 #[test]
 fn ring_changes_copy_the_minimum() {
-    for copies in [1, 2, 3] {
-        let mut world = World::with_nodes(copies, 1);
+    for replicas in [1, 2, 3] {
+        let mut world = World::with_nodes(replicas, 1);
         world.write(0..1_500, 1);
         for _ in 0..4 {
             let before = world.members();
@@ -267,7 +269,7 @@ fn ring_changes_copy_the_minimum() {
             assert_eq!(
                 copied(&moved),
                 world.minimum(&before, 0..1_500),
-                "{copies} copies, {joiner:?} joins"
+                "{replicas} copies, {joiner:?} joins"
             );
             assert!(
                 moved.pairs.keys().all(|(_, to)| *to == joiner),
@@ -281,7 +283,7 @@ fn ring_changes_copy_the_minimum() {
             assert_eq!(
                 copied(&moved),
                 world.minimum(&before, 0..1_500),
-                "{copies} copies, {leaver:?} leaves"
+                "{replicas} copies, {leaver:?} leaves"
             );
             world.assert_placed(0..1_500, 1);
         }
@@ -486,15 +488,15 @@ fn forced_removal_rereplicates_keys() {
 
 #[test]
 fn batch_removal_tolerates_lost_majorities() {
-    for (copies, nodes, dead) in
+    for (replicas, nodes, dead) in
         [(3, 5, [1, 2].as_slice()), (2, 4, &[2, 3]), (3, 5, &[1, 3, 5]), (3, 5, &[1, 2, 3, 5])]
     {
-        let mut world = World::with_nodes(copies, nodes);
+        let mut world = World::with_nodes(replicas, nodes);
         world.write(0..300, 1);
         world.down = dead.iter().copied().map(NodeId).collect();
         let before = world.members();
         let survives = |n: &u32| {
-            let owners = NaiveRing::new(&before, copies).owners(key(*n).token());
+            let owners = NaiveRing::new(&before, replicas).owners(key(*n).token());
             owners.as_slice().iter().any(|node| !world.down.contains(node))
         };
         let (left, lost): (Vec<u32>, Vec<u32>) = (0..300).partition(survives);
@@ -517,8 +519,9 @@ fn batch_removal_tolerates_lost_majorities() {
 #[test]
 fn forced_removal_spreads_sole_surviving_version() {
     // Of five copies, and of three on more nodes: the dead were the rest of the quorum.
-    for (copies, nodes, dead) in [(5, 5, [1, 2].as_slice()), (5, 7, &[1, 2, 3]), (3, 6, &[2, 5])] {
-        let mut world = World::with_nodes(copies, nodes);
+    for (replicas, nodes, dead) in [(5, 5, [1, 2].as_slice()), (5, 7, &[1, 2, 3]), (3, 6, &[2, 5])]
+    {
+        let mut world = World::with_nodes(replicas, nodes);
         world.write(0..200, 1);
         let dead: BTreeSet<NodeId> = dead.iter().copied().map(NodeId).collect();
         let mut expected = Vec::new();

@@ -140,7 +140,7 @@ fn foreign_directories_are_refused() {
     let virtual_time = directory.path().join("virtual");
     let format = Manifest {
         clock: ClockKind::Virtual,
-        copies: 3,
+        replicas: 3,
         vnodes: 150,
         cluster_uid: 1,
         has_zones: false,

@@ -16,7 +16,7 @@ use std::thread;
 use kvsim::{KeyValueStore, Level, SyncPolicy};
 
 const NODES: usize = 5;
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 const WRITES: u64 = 500;
 const THREADS: u64 = 3;
 
@@ -54,7 +54,7 @@ impl Logs {
 
 fn store(directory: &Path, level: Level) -> KeyValueStore {
     let builder =
-        KeyValueStore::builder().directory(directory).replicas(COPIES as u8).write_level(level);
+        KeyValueStore::builder().directory(directory).replicas(REPLICAS as u8).write_level(level);
     // The operating system decides what is flushed: nothing but the commit before the answer
     // writes.
     let store = builder.sync(SyncPolicy::Never).build().unwrap();

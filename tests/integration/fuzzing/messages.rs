@@ -10,7 +10,7 @@ use kvsim_core::protocol::membership::{
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, Epoch, MAX_COPIES, NodeId, Token, Version};
+use kvsim_core::types::{Duration, Epoch, MAX_REPLICAS, NodeId, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;
@@ -180,7 +180,7 @@ fn topology(bytes: &[u8]) {
     let topology = Topology::decode(bytes).expect("its record was decoded");
     assert_eq!((topology.record(), topology.encode().as_slice()), (&record, bytes));
     assert!(record.voters.len() <= MAX_VOTERS);
-    assert!(usize::from(record.copies) <= MAX_COPIES);
+    assert!(usize::from(record.replicas) <= MAX_REPLICAS);
     for token in [0, 1, 1 << 40, 1 << 63, u64::MAX - 1, u64::MAX].map(Token) {
         is_planned(&topology, token);
     }
@@ -197,11 +197,11 @@ fn claims(bytes: &[u8]) -> usize {
 
 fn is_planned(topology: &Topology, token: Token) {
     let nodes: Vec<NodeId> = topology.nodes().iter().map(|member| member.id).collect();
-    let copies = usize::from(topology.record().copies);
+    let replica_count = usize::from(topology.record().replicas);
     let is_met = |need: &Need| {
         let replicas = need.replicas.as_slice();
         assert!((1..=replicas.len()).contains(&usize::from(need.need)));
-        assert!(replicas.len() <= copies);
+        assert!(replicas.len() <= replica_count);
         assert!(
             replicas
                 .iter()
@@ -233,7 +233,7 @@ pub(super) fn record(supply: &mut Supply<'_>) -> TopologyRecord {
     let stages = [Stage::Fencing, Stage::Copying, Stage::ReadBoth, Stage::Retiring];
     TopologyRecord {
         epoch: Epoch(supply.number()),
-        copies: supply.one_of(&[3, 1, 2, 7, 0, 8]),
+        replicas: supply.one_of(&[3, 1, 2, 7, 0, 8]),
         vnodes: 8,
         next_node: NodeId(supply.one_of(&[9, 3, u32::MAX])),
         cleared_before: Version::ZERO,

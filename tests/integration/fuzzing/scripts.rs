@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use kvsim::SyncPolicy;
 use kvsim::repl::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
-use kvsim_core::types::MAX_COPIES;
+use kvsim_core::types::MAX_REPLICAS;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 
@@ -91,9 +91,9 @@ impl Write for Written {
 
 pub(super) fn config(supply: &mut Supply<'_>) -> ClusterConfig {
     let sync = supply.one_of(&[SyncPolicy::Interval, SyncPolicy::Always, SyncPolicy::Never]);
-    let copies = supply.one_of(&[3, 1, 2, 5, MAX_COPIES as u8]);
+    let replicas = supply.one_of(&[3, 1, 2, 5, MAX_REPLICAS as u8]);
     ClusterConfig {
-        replicas: copies,
+        replicas,
         vnodes: 8,
         cache_entries: 4,
         sync,

@@ -105,7 +105,7 @@ fn directories() -> Vec<Error> {
     let simulated = tempfile::tempdir().unwrap();
     let format = Manifest {
         clock: ClockKind::Virtual,
-        copies: 3,
+        replicas: 3,
         vnodes: 8,
         cluster_uid: 1,
         has_zones: false,

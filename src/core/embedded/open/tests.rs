@@ -322,7 +322,7 @@ fn interrupted_join_opens_in_any_name_order() {
 #[test]
 fn clear_data_is_crash_atomic() {
     let settings =
-        || StoreSettings { copies: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
+        || StoreSettings { replicas: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
     for step in 0.. {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
@@ -426,8 +426,8 @@ fn transaction_is_atomic_on_a_full_disk() {
 #[test]
 fn reopen_hands_off_foreign_keys() {
     let memory = MemoryDisk::new();
-    let two_copies = || StoreSettings { copies: 2, ..options(SyncPolicy::Never) };
-    let store = store_with(Arc::new(memory.clone()), two_copies());
+    let two_replicas = || StoreSettings { replicas: 2, ..options(SyncPolicy::Never) };
+    let store = store_with(Arc::new(memory.clone()), two_replicas());
     ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
 
@@ -450,7 +450,7 @@ fn reopen_hands_off_foreign_keys() {
     }
     drop(store);
 
-    let store = reopen_with(Arc::new(memory.after_kill()), two_copies()).unwrap();
+    let store = reopen_with(Arc::new(memory.after_kill()), two_replicas()).unwrap();
     assert!(
         store.inner().driver.nodes().iter().all(|replica| !replica.has_foreign_data()),
         "all was handed over"
@@ -707,8 +707,13 @@ fn open_rejects_missing_or_damaged_log() {
 
 /// Like [`on_disk`], for a disk that needs no lock.
 fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
-    let fresh =
-        Manifest { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1, has_zones: false };
+    let fresh = Manifest {
+        clock: ClockKind::Wall,
+        replicas: 3,
+        vnodes: 8,
+        cluster_uid: 1,
+        has_zones: false,
+    };
     let (directory, labels) = Directory::on_disk(disk, &fresh)?;
     if directory.is_new {
         directory.finish_creation()?;

@@ -134,9 +134,9 @@ pub fn settings() -> impl Strategy<Value = StoreSettings> {
         (0..400_usize).prop_map(CacheLimit::Bytes)
     ];
     (sync, levels, 1..=4_u8, cache, segment_bytes).prop_map(
-        |(sync, (read_level, write_level), copies, cache, segment_bytes)| StoreSettings {
+        |(sync, (read_level, write_level), replicas, cache, segment_bytes)| StoreSettings {
             tokens: VNODES,
-            copies,
+            replicas,
             cache,
             sync,
             read_level,

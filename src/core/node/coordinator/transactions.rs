@@ -162,7 +162,7 @@ impl Procedures {
     ) {
         let running = RunningProcedure {
             blocked,
-            level: request.level.or_quorum(local.replica.topology().record().copies),
+            level: request.level.or_quorum(local.replica.topology().record().replicas),
             deadline: request.deadline,
             step_timeout: Duration::MAX,
             ..RunningProcedure::new(procedure, operation)

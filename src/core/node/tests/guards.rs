@@ -388,8 +388,9 @@ fn restore_waits_for_donors_and_voters() {
     let sound = Some(DataHealth::default());
     let recovering = Some(DataHealth { recovering: true, ..DataHealth::default() });
     let voteless = Some(DataHealth { recovering: true, lost_vote: true, ..DataHealth::default() });
-    let three_copies = Net::new(3, 1).node(1).replica().topology();
-    let one_copy = Topology::new(TopologyRecord { copies: 1, ..three_copies.record().clone() });
+    let three_replicas = Net::new(3, 1).node(1).replica().topology();
+    let one_replica =
+        Topology::new(TopologyRecord { replicas: 1, ..three_replicas.record().clone() });
     let wait = |topology: &Topology, health: [Option<DataHealth>; 3]| {
         let wait = RestoreWait::new(topology, &[NodeId(1)], &|node| health[node.0 as usize - 1]);
         (
@@ -398,10 +399,10 @@ fn restore_waits_for_donors_and_voters() {
         )
     };
 
-    assert_eq!(wait(&three_copies, [recovering, recovering, sound]), (vec![], true));
-    assert_eq!(wait(&three_copies, [recovering, sound, None]), (vec![3], true));
-    assert_eq!(wait(&three_copies, [voteless, voteless, None]), (vec![3], false));
-    assert_eq!(wait(&one_copy, [recovering, sound, None]), (vec![], true));
-    assert_eq!(wait(&one_copy, [recovering, None, None]), (vec![2, 3], true));
-    assert_eq!(wait(&one_copy, [voteless, sound, None]), (vec![3], true));
+    assert_eq!(wait(&three_replicas, [recovering, recovering, sound]), (vec![], true));
+    assert_eq!(wait(&three_replicas, [recovering, sound, None]), (vec![3], true));
+    assert_eq!(wait(&three_replicas, [voteless, voteless, None]), (vec![3], false));
+    assert_eq!(wait(&one_replica, [recovering, sound, None]), (vec![], true));
+    assert_eq!(wait(&one_replica, [recovering, None, None]), (vec![2, 3], true));
+    assert_eq!(wait(&one_replica, [voteless, sound, None]), (vec![3], true));
 }

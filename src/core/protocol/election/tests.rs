@@ -160,19 +160,19 @@ fn proposal_is_atomic_across_leader_crash() {
                     world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some());
                 assert!(elected, "seed {seed}, {steps} steps of {voters}");
                 let next = world.ready().unwrap();
-                let copies = world.election(next.0).committed().record().copies;
+                let replicas = world.election(next.0).committed().record().replicas;
                 world.start(leader);
                 world.run(2 * SECOND);
                 for node in 1..=voters {
                     world.gossip(next, NodeId(node));
                     assert_eq!(
-                        world.election(node).committed().record().copies,
-                        copies,
+                        world.election(node).committed().record().replicas,
+                        replicas,
                         "seed {seed}, {steps} steps of {voters}: node {node}"
                     );
                 }
                 assert_sound(&world, (seed, steps, voters));
-                outcomes.insert(copies);
+                outcomes.insert(replicas);
             }
         }
     }

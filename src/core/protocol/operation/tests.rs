@@ -151,5 +151,5 @@ fn node_list_dedups_in_insertion_order() {
 #[test]
 fn node_list_caps_at_two_replica_sets() {
     let list: NodeList = (0..20).map(NodeId).collect();
-    assert_eq!(list.len(), 2 * crate::types::MAX_COPIES);
+    assert_eq!(list.len(), 2 * crate::types::MAX_REPLICAS);
 }

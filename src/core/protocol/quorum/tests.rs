@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{MAX_COPIES, Replicas};
+use crate::types::{MAX_REPLICAS, Replicas};
 
 /// One thing that can happen to a tally.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -156,7 +156,7 @@ fn lacking_reports_first_short_set() {
 }
 
 fn large_set() -> impl Strategy<Value = Need> {
-    (prop::collection::vec(0..16u32, 0..=MAX_COPIES), 0..=MAX_COPIES as u8 + 1).prop_map(
+    (prop::collection::vec(0..16u32, 0..=MAX_REPLICAS), 0..=MAX_REPLICAS as u8 + 1).prop_map(
         |(nodes, need)| Need {
             replicas: nodes.into_iter().map(NodeId).collect::<Replicas>(),
             need,

@@ -18,7 +18,7 @@ fn zone_of(members: &[Member], node: NodeId) -> &Zone {
 }
 
 /// Applies the rule step by step.
-fn by_the_rule(ring: &Ring, members: &[Member], token: Token, copies: u8) -> Replicas {
+fn by_the_rule(ring: &Ring, members: &[Member], token: Token, replicas: u8) -> Replicas {
     let (before, after): (Vec<_>, Vec<_>) = ring.tokens().partition(|(at, _)| *at < token);
     let mut clockwise = Vec::new();
     for (_, node) in after.into_iter().chain(before) {
@@ -33,7 +33,7 @@ fn by_the_rule(ring: &Ring, members: &[Member], token: Token, copies: u8) -> Rep
     };
     let mut positions: Vec<usize> = (0..clockwise.len()).collect();
     positions.sort_by_key(|&position| (rank(position), position));
-    positions.truncate(copies.into());
+    positions.truncate(replicas.into());
     positions.sort_unstable();
     positions.into_iter().map(|position| clockwise[position]).collect()
 }
@@ -42,11 +42,11 @@ proptest! {
     #![proptest_config(config(128))]
 
     #[test]
-    fn both_rings_follow_the_rule(members in members_in_zones(), copies in 1_u8..=7) {
-        let ring = Ring::from_members(&members, copies);
-        let naive = NaiveRing::new(&members, copies);
+    fn both_rings_follow_the_rule(members in members_in_zones(), replicas in 1_u8..=7) {
+        let ring = Ring::from_members(&members, replicas);
+        let naive = NaiveRing::new(&members, replicas);
         for token in borders(&[&ring]) {
-            let expected = by_the_rule(&ring, &members, token, copies);
+            let expected = by_the_rule(&ring, &members, token, replicas);
             prop_assert_eq!(ring.owners(token), &expected);
             prop_assert_eq!(naive.owners(token), expected);
         }
@@ -54,8 +54,8 @@ proptest! {
 
     /// A zone is two replicas behind another only if it has no further node.
     #[test]
-    fn replicas_spread_as_evenly_as_zones_allow(members in members_in_zones(), copies in 1_u8..=7) {
-        for (_, owners) in Ring::from_members(&members, copies).ranges() {
+    fn replicas_spread_as_evenly_as_zones_allow(members in members_in_zones(), replicas in 1_u8..=7) {
+        for (_, owners) in Ring::from_members(&members, replicas).ranges() {
             let replicas_in = |zone: &Zone| {
                 owners.as_slice().iter().filter(|node| zone_of(&members, **node) == zone).count()
             };
@@ -72,20 +72,20 @@ proptest! {
         members in members_in_zones(),
         zone in zone(),
         vnodes in 1_u16..=24,
-        copies in 1_u8..=7,
+        replicas in 1_u8..=7,
     ) {
         let mut joined = members.clone();
         joined.push(Member { zone, ..member(77, "newcomer", vnodes) });
-        let before = Ring::from_members(&members, copies);
-        for moved in before.diff(&Ring::from_members(&joined, copies)) {
+        let before = Ring::from_members(&members, replicas);
+        for moved in before.diff(&Ring::from_members(&joined, replicas)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
         }
-        check_diff(&members, &joined, copies, &[])?;
+        check_diff(&members, &joined, replicas, &[])?;
     }
 
     #[test]
-    fn primary_is_never_skipped(members in members_in_zones(), copies in 1_u8..=7) {
-        let (all, first) = (Ring::from_members(&members, copies), Ring::from_members(&members, 1));
+    fn primary_is_never_skipped(members in members_in_zones(), replicas in 1_u8..=7) {
+        let (all, first) = (Ring::from_members(&members, replicas), Ring::from_members(&members, 1));
         for token in borders(&[&all]) {
             prop_assert!(all.owners(token).as_slice().starts_with(first.owners(token).as_slice()));
         }

@@ -22,14 +22,14 @@ fn members(nodes: u32) -> Vec<Member> {
 }
 
 fn record(
-    copies: u8,
+    replicas: u8,
     members: Vec<Member>,
     change: Option<(Stage, Vec<Member>)>,
 ) -> TopologyRecord {
     let cleared_before = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 9 };
     TopologyRecord {
         epoch: Epoch(41),
-        copies,
+        replicas,
         vnodes: 3,
         next_node: NodeId(9),
         cleared_before,
@@ -40,8 +40,8 @@ fn record(
     }
 }
 
-fn topology(copies: u8, members: Vec<Member>, change: Option<(Stage, Vec<Member>)>) -> Topology {
-    Topology::new(record(copies, members, change))
+fn topology(replicas: u8, members: Vec<Member>, change: Option<(Stage, Vec<Member>)>) -> Topology {
+    Topology::new(record(replicas, members, change))
 }
 
 fn replicas(nodes: &[u32]) -> Replicas {
@@ -102,9 +102,9 @@ fn needs(sets: &[Replicas], level: Level, table: &[Option<u8>; 5]) -> Result<Vec
 
 /// Compares every plan of `topology` with the table.
 fn check(topology: &Topology) {
-    let TopologyRecord { copies, members, change, .. } = topology.record();
+    let TopologyRecord { replicas, members, change, .. } = topology.record();
     let coming = change.as_ref().map_or(members, |(_, coming)| coming);
-    let (old, new) = (NaiveRing::new(members, *copies), NaiveRing::new(coming, *copies));
+    let (old, new) = (NaiveRing::new(members, *replicas), NaiveRing::new(coming, *replicas));
     for token in probes(topology) {
         let (writes, reads) = by_the_table(topology.stage(), old.owners(token), new.owners(token));
         assert_eq!(topology.replicas(token), &reads[0], "{token:?} in {:?}", topology.record());
@@ -161,8 +161,10 @@ fn check(topology: &Topology) {
 
 #[test]
 fn stable_ring_plans_match_stage_table() {
-    for (nodes, copies) in (0..=4).flat_map(|nodes| (1..=4).map(move |copies| (nodes, copies))) {
-        check(&topology(copies, members(nodes), None));
+    for (nodes, replicas) in
+        (0..=4).flat_map(|nodes| (1..=4).map(move |replicas| (nodes, replicas)))
+    {
+        check(&topology(replicas, members(nodes), None));
     }
 }
 
@@ -179,11 +181,11 @@ fn changing_ring_plans_match_stage_table() {
             heavier[at].vnodes = 6;
             afters.extend([left, heavier]);
         }
-        for (after, copies) in
-            afters.iter().flat_map(|after| (1..=4).map(move |copies| (after, copies)))
+        for (after, replicas) in
+            afters.iter().flat_map(|after| (1..=4).map(move |replicas| (after, replicas)))
         {
             for stage in STAGES {
-                check(&topology(copies, before.clone(), Some((stage, after.clone()))));
+                check(&topology(replicas, before.clone(), Some((stage, after.clone()))));
             }
         }
     }
@@ -267,7 +269,7 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
             |(
                 members,
                 change,
-                copies,
+                replicas,
                 vnodes,
                 epoch,
                 next_node,
@@ -292,7 +294,7 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
                     leavers.map(|member| member.id).filter(|_| epoch % 2 == 0).collect();
                 TopologyRecord {
                     epoch: Epoch(epoch),
-                    copies,
+                    replicas,
                     vnodes,
                     next_node: NodeId(next_node),
                     cleared_before: Version {
@@ -372,7 +374,7 @@ fn cache_decodes_equal_bytes_once() {
         (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());
     let mut decoded = TopologyCache::default();
     let first = decoded.decode(&one).expect("its own bytes");
-    assert_eq!(decoded.decode(&other).expect("its own bytes").record().copies, 2);
+    assert_eq!(decoded.decode(&other).expect("its own bytes").record().replicas, 2);
     assert!(Arc::ptr_eq(&first, &decoded.decode(&one).expect("its own bytes")));
     assert!(decoded.decode(b"none").is_none());
 }
@@ -421,8 +423,8 @@ fn decode_enforces_limits() {
         assert!(TopologyRecord::decode(&record.encode()).is_some(), "refused {what}");
     }
     let broken = [
-        ("no copies", TopologyRecord { copies: 0, ..base() }),
-        ("too many copies", TopologyRecord { copies: MAX_COPIES as u8 + 1, ..base() }),
+        ("no copies", TopologyRecord { replicas: 0, ..base() }),
+        ("too many copies", TopologyRecord { replicas: MAX_REPLICAS as u8 + 1, ..base() }),
         ("no vnodes", TopologyRecord { vnodes: 0, ..base() }),
         ("too many vnodes", TopologyRecord { vnodes: MAX_VNODES + 1, ..base() }),
         ("too many nodes", of(many(MAX_NODES + 1))),

@@ -160,7 +160,7 @@ mod tests {
     fn incomplete_or_damaged_note_is_ignored() {
         let fresh = Manifest {
             clock: ClockKind::Virtual,
-            copies: 3,
+            replicas: 3,
             vnodes: 8,
             cluster_uid: 1,
             has_zones: false,

@@ -8,7 +8,7 @@ use super::*;
 
 const FRESH: Manifest = Manifest {
     clock: ClockKind::Virtual,
-    copies: 3,
+    replicas: 3,
     vnodes: 128,
     cluster_uid: 0x00ab_cdef_0123_4567,
     has_zones: false,
@@ -44,7 +44,7 @@ fn missing_or_empty_directory_is_initialized() {
         assert!(labels.is_empty());
         directory.finish_creation().unwrap();
         drop(directory);
-        let other = Manifest { copies: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
+        let other = Manifest { replicas: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
         let (directory, _) = Directory::open(&path, &other).unwrap();
         assert!(!directory.is_new);
         assert_eq!(directory.format, FRESH, "what it was created with");
@@ -84,7 +84,7 @@ fn format_file_is_pinned() {
     }
     let wall = Manifest {
         clock: ClockKind::Wall,
-        copies: 1,
+        replicas: 1,
         vnodes: 4_096,
         cluster_uid: u64::MAX,
         has_zones: false,
@@ -153,16 +153,17 @@ fn clock_kind_mismatch_is_refused() {
 fn conflicting_flags_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
-    for (copies, vnodes) in [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))]
+    for (replicas, vnodes) in
+        [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))]
     {
-        assert_eq!(directory.check_flags(copies, vnodes), Ok(()));
+        assert_eq!(directory.check_flags(replicas, vnodes), Ok(()));
     }
-    let copies = directory.check_flags(Some(2), Some(128)).unwrap_err();
+    let replicas = directory.check_flags(Some(2), Some(128)).unwrap_err();
     let vnodes = directory.check_flags(None, Some(64)).unwrap_err();
-    assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
+    assert_eq!([replicas.code(), vnodes.code()], ["KV-E140"; 2]);
 
     insta::assert_snapshot!(
-        shown(&copies, root.path()),
+        shown(&replicas, root.path()),
         @"KV-E140 DIR was created with replicas = 3, not 2"
     );
     insta::assert_snapshot!(
@@ -378,12 +379,12 @@ fn interrupted_creation_needs_valid_temp_format() {
             fs::write(root.path().join(FORMAT_TMP), temporary).unwrap();
         }
         let before = names(root.path());
-        match Directory::open(root.path(), &Manifest { copies: 2, ..FRESH }) {
+        match Directory::open(root.path(), &Manifest { replicas: 2, ..FRESH }) {
             Ok((directory, labels)) => {
                 assert!(is_ours, "{temporary:?}");
                 assert!(directory.is_new, "{temporary:?}");
                 assert!(labels.is_empty(), "{temporary:?}");
-                assert_eq!(directory.format.copies, 2, "the new start says how");
+                assert_eq!(directory.format.replicas, 2, "the new start says how");
                 assert!(!root.path().join("node1").exists());
                 assert_eq!(
                     fs::read(root.path().join("_ASIDE.node1.1/00000000000000000001.wal")).unwrap(),

@@ -342,7 +342,7 @@ impl NodeLoop {
         let topology = self.topology();
         let response = JoinResponse {
             cluster: self.cluster(),
-            copies: topology.record().copies,
+            replicas: topology.record().replicas,
             vnodes: topology.record().vnodes,
             number,
             contact: self.me(),

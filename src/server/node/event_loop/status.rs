@@ -31,7 +31,7 @@ impl NodeLoop {
             outage: self.outage().map(|outage| Hints::NODE.diagnose(&outage.into()).without_code()),
             cluster: self.cluster(),
             epoch: topology.epoch(),
-            copies: topology.record().copies,
+            replicas: topology.record().replicas,
             ring_change: topology.stage(),
             leader: agent.leader().map(|leader| self.name(leader)),
             term: agent.election().term(),
@@ -62,7 +62,7 @@ impl NodeLoop {
         RingPage {
             cluster: self.cluster(),
             epoch: record.epoch,
-            copies: record.copies,
+            replicas: record.replicas,
             ring_change: topology.stage(),
             members: record.members.iter().map(member).collect(),
         }

@@ -17,11 +17,11 @@ fn keys(count: u32) -> Vec<Key> {
     (0..count).map(|number| Key::new(number.to_le_bytes()).unwrap()).collect()
 }
 
-fn track(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> MoveTracker {
+fn track(before: &[Member], after: &[Member], replicas: u8, keys: &[Key]) -> MoveTracker {
     MoveTracker::new(
         before,
         after,
-        copies,
+        replicas,
         &StoredKeys { keys: keys.to_vec(), ..StoredKeys::default() },
     )
 }
@@ -143,10 +143,11 @@ fn new_primaries_match_naive_count() {
 fn grouped_counts_match_count_by_key() {
     let labels = ["a", "b", "c", "d", "e", "f"];
     let keys = keys(2_000);
-    for (old, new, copies) in
+    for (old, new, replicas) in
         [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)]
     {
-        let [old, new] = [old, new].map(|nodes| MemberSet::new(&members(&labels[..nodes]), copies));
+        let [old, new] =
+            [old, new].map(|nodes| MemberSet::new(&members(&labels[..nodes]), replicas));
         let (mut moved_keys, mut minimum, mut modulo_moved) = (0, 0, 0);
         for key in &keys {
             let (before, after) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
@@ -164,8 +165,8 @@ fn grouped_counts_match_count_by_key() {
 
 #[test]
 fn primary_comparison_skips_trivial_cases() {
-    let compared = |old: &[&str], new: &[&str], copies, count| {
-        track(&members(old), &members(new), copies, &keys(count)).expected.new_primaries.is_some()
+    let compared = |old: &[&str], new: &[&str], replicas, count| {
+        track(&members(old), &members(new), replicas, &keys(count)).expected.new_primaries.is_some()
     };
 
     assert!(compared(&["a", "b"], &["a", "b", "c"], 2, 100));

@@ -267,7 +267,7 @@ impl Recorder {
     fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
         self.sampler.reset_from(world);
-        let replicas = world.topology.record().copies;
+        let replicas = world.topology.record().replicas;
         if let Some(movement) = Movement::new(tracker, report, self.sampler.sample(), replicas) {
             self.marks.push(RecordedEvent::Moved {
                 id: content_id(&movement),

@@ -8,7 +8,7 @@ use kvsim_core::ring::Zone;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES};
+use kvsim_core::types::{Duration, Levels, Limits, MAX_REPLICAS, MAX_VNODES};
 
 use super::capacity::Capacity;
 use crate::api::latency::Latency;
@@ -18,7 +18,7 @@ use crate::api::{ClusterSettings, Error, Setting, SettingName};
 /// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// The replication factor, from 1 to `MAX_COPIES`.
+    /// The replication factor, from 1 to `MAX_REPLICAS`.
     pub replicas: u8,
     /// The number of tokens (virtual nodes) of a node of weight 1.
     pub vnodes: u16,
@@ -82,7 +82,7 @@ impl ClusterConfig {
     /// back from a log.
     pub(crate) fn validate(&self) -> Result<(), Error> {
         let settings = [
-            ("replicas", self.replicas.into(), MAX_COPIES),
+            ("replicas", self.replicas.into(), MAX_REPLICAS),
             ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
             ("zones", self.zones.count(), Zone::LETTERS),
         ];

@@ -51,7 +51,7 @@ impl World {
 }
 
 impl ClusterDir {
-    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes`
+    /// Opens `backing`, and returns the names of its node directories. Its `replicas` and `vnodes`
     /// override `config`.
     pub(crate) fn open(
         config: &mut ClusterConfig,
@@ -63,7 +63,7 @@ impl ClusterDir {
         };
         let fresh = Manifest {
             clock: ClockKind::Virtual,
-            copies: config.replicas,
+            replicas: config.replicas,
             vnodes: config.vnodes,
             cluster_uid,
             has_zones: config.zones.count() > 1,
@@ -72,13 +72,13 @@ impl ClusterDir {
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
-            Backing::Directory { locked, replicas: copies, vnodes, .. } => {
+            Backing::Directory { locked, replicas, vnodes, .. } => {
                 let (directory, labels) = Directory::open_locked(locked, &fresh)?;
-                directory.check_flags(copies, vnodes)?;
+                directory.check_flags(replicas, vnodes)?;
                 (directory, labels)
             }
         };
-        config.replicas = directory.format.copies;
+        config.replicas = directory.format.replicas;
         config.vnodes = directory.format.vnodes;
         Ok((
             ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() },

@@ -190,10 +190,10 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
             counted(others as u64, "other step")
         )
     });
-    let ClusterConfig { nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
+    let ClusterConfig { nodes, replicas, vnodes, sync, recover_prefix, .. } = small.config;
     let nodes = counted(nodes as u64, "node");
     let cluster =
-        format!("{nodes}, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
+        format!("{nodes}, {replicas} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     let only = match small.only {
         Some(Mechanism::Hints) => ", without repair",

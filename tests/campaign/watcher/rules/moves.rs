@@ -36,8 +36,9 @@ type CommittedRings = (TopologyRecord, Arc<NaiveRing>, Option<Arc<NaiveRing>>);
 impl RebalanceChecker {
     /// Adds a topology to the chain without checking it: the one in force when checking begins.
     pub fn insert(&mut self, record: &TopologyRecord) {
-        let next = record.change.as_ref().map(|(_, members)| self.ring_of(members, record.copies));
-        let ring = self.ring_of(&record.members, record.copies);
+        let next =
+            record.change.as_ref().map(|(_, members)| self.ring_of(members, record.replicas));
+        let ring = self.ring_of(&record.members, record.replicas);
         self.chain.insert(record.epoch, (record.clone(), ring, next));
     }
 
@@ -48,8 +49,9 @@ impl RebalanceChecker {
     }
 
     /// Returns the ring of these members. Mostly it is shared with the epoch before.
-    fn ring_of(&self, members: &[Member], copies: u8) -> Arc<NaiveRing> {
-        let newest = self.chain.values().next_back().filter(|(record, ..)| record.copies == copies);
+    fn ring_of(&self, members: &[Member], replicas: u8) -> Arc<NaiveRing> {
+        let newest =
+            self.chain.values().next_back().filter(|(record, ..)| record.replicas == replicas);
         let known = newest.and_then(|(record, ring, next)| {
             if record.members == members {
                 return Some(ring);
@@ -59,7 +61,7 @@ impl RebalanceChecker {
                 _ => None,
             }
         });
-        known.map_or_else(|| Arc::new(NaiveRing::new(members, copies)), Arc::clone)
+        known.map_or_else(|| Arc::new(NaiveRing::new(members, replicas)), Arc::clone)
     }
 
     /// Returns the committed topology of an epoch.

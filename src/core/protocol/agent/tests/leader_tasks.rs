@@ -255,7 +255,7 @@ fn down_node_gets_no_task() {
 fn restore_ignores_nodes_without_shared_ranges() {
     let mut world = World::new(3);
     let mut record = founded(3).record().clone();
-    record.copies = 1;
+    record.replicas = 1;
     let topology = Arc::new(Topology::new(record));
     (1..=3).for_each(|node| world.start(NodeId(node), &topology));
     let leader = world.leader();

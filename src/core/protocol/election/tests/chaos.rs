@@ -20,10 +20,10 @@ fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
                 let leads = world.leaders();
                 let index = world.rng.below(leads.len() as u64) as usize;
                 if let Some(leader) = leads.get(index).copied() {
-                    let copies = 1 + world.rng.below(7) as u8;
+                    let replicas = 1 + world.rng.below(7) as u8;
                     let voters =
                         (world.rng.below(2) == 0).then(|| other_voters(&mut world, leader));
-                    world.propose(NodeId(leader), copies, voters);
+                    world.propose(NodeId(leader), replicas, voters);
                 }
             }
             12..14 => world.gossip(one, other),

@@ -66,14 +66,19 @@ fn booted(voter: usize, ballot: HardState) -> Election {
 fn brief(message: &ElectionMessage) -> String {
     match message {
         ElectionMessage::Propose { term, topology, former } => {
-            format!("Propose {term} {:?} {} {former:?}", topology.epoch(), topology.record().copies)
+            format!(
+                "Propose {term} {:?} {} {former:?}",
+                topology.epoch(),
+                topology.record().replicas
+            )
         }
         other => format!("{other:?}"),
     }
 }
 
 fn brief_ballot(ballot: &HardState) -> String {
-    let accepted = ballot.accepted.as_ref().map(|of| (of.position(), of.topology.record().copies));
+    let accepted =
+        ballot.accepted.as_ref().map(|of| (of.position(), of.topology.record().replicas));
     format!("{} {:?} {accepted:?}", ballot.term, ballot.vote)
 }
 
@@ -102,7 +107,7 @@ impl State {
         for Voter { election, disk, unsynced } in &self.voters {
             let ballots =
                 (brief_ballot(disk), unsynced.as_ref().map(|(_, ballot)| brief_ballot(ballot)));
-            let committed = (election.committed.epoch(), election.committed.record().copies);
+            let committed = (election.committed.epoch(), election.committed.record().replicas);
             let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.state));
             let _ =
                 write!(text, " {:?} {:?} {:?}", election.role, election.leader, deferred(election));
@@ -159,11 +164,11 @@ impl State {
             }
             Choice::Propose(voter) => {
                 next.proposals += 1;
-                let copies = 3 + next.proposals;
+                let replicas = 3 + next.proposals;
                 next.act(*voter, |election, out| {
                     let mut record = election.committed().record().clone();
                     record.epoch.0 += 1;
-                    record.copies = copies;
+                    record.replicas = replicas;
                     let _ = election.propose(NOW, Arc::new(Topology::new(record)), out);
                 })
             }
@@ -200,8 +205,8 @@ impl State {
                     return Err(format!("two lead term {term}"));
                 }
                 ElectionEvent::Committed(topology) => {
-                    let copies = topology.record().copies;
-                    if *self.committed.entry(topology.epoch()).or_insert(copies) != copies {
+                    let replicas = topology.record().replicas;
+                    if *self.committed.entry(topology.epoch()).or_insert(replicas) != replicas {
                         return Err(format!("two are committed as {:?}", topology.epoch()));
                     }
                 }

@@ -231,19 +231,19 @@ impl World {
         self.nodes.iter().filter(|(_, node)| leads(node)).map(|(id, _)| id.0).collect()
     }
 
-    /// Makes `leader` propose the next topology. `copies` distinguishes proposals for the same
+    /// Makes `leader` propose the next topology. `replicas` distinguishes proposals for the same
     /// epoch.
     pub(super) fn propose(
         &mut self,
         leader: NodeId,
-        copies: u8,
+        replicas: u8,
         voters: Option<Vec<NodeId>>,
     ) -> bool {
         let mut taken = false;
         self.act(leader, |election, now, _, out| {
             let mut record = election.committed().record().clone();
             record.epoch.0 += 1;
-            record.copies = copies;
+            record.replicas = replicas;
             record.voters = voters.unwrap_or(record.voters);
             taken = election.propose(now, Arc::new(Topology::new(record)), out).is_ok();
         });

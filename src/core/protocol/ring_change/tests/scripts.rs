@@ -29,11 +29,11 @@ scripts!(
 
 #[derive(goldenscript::Command)]
 enum Command {
-    /// Creates a ring at e1 with one token per node: `cluster 4 copies=3`.
+    /// Creates a ring at e1 with one token per node: `cluster 4 replicas=3`.
     Cluster {
         nodes: u32,
         #[arg(key)]
-        copies: u8,
+        replicas: u8,
     },
     /// Stores a key at a version on its replicas, or `only` on one node: `put apple 10`.
     Put {
@@ -106,7 +106,7 @@ impl Scripted for Driver {
 
     fn run(&mut self, command: Command, _: &Context) -> Vec<String> {
         match command {
-            Command::Cluster { nodes, copies } => self.found(nodes, copies),
+            Command::Cluster { nodes, replicas } => self.found(nodes, replicas),
             Command::Put { name, time, only } => return self.write(&name, entry(time), only),
             Command::Delete { name, time, only } => {
                 return self.write(&name, Entry { value: None, ..entry(time) }, only);
@@ -161,8 +161,8 @@ impl Driver {
         self.replicas.get_mut(&NodeId(node)).expect("no such node")
     }
 
-    fn found(&mut self, nodes: u32, copies: u8) {
-        let mut record = Topology::empty(copies, 1).next_record();
+    fn found(&mut self, nodes: u32, replicas: u8) {
+        let mut record = Topology::empty(replicas, 1).next_record();
         record.members = (1..=nodes).map(member).collect();
         record.next_node = NodeId(nodes + 1);
         self.replicas = (1..=nodes).map(|node| (NodeId(node), FakeReplica::default())).collect();

@@ -126,7 +126,7 @@ impl StateCheck<'_> {
             && record.dead.is_empty()
         {
             // A forced removal is not checked, since it does not ask the dead.
-            let next = Ring::from_members(members, record.copies);
+            let next = Ring::from_members(members, record.replicas);
             let writes = acks.live(now).filter(|(key, write)| !acks.is_destroyed(key, write));
             let results = writes.map(|(key, write)| census.check_move(key, write, *stage, &next));
             report.add_each("MOVE-1 to MOVE-3", results);

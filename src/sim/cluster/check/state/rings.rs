@@ -66,20 +66,20 @@ fn check_ring(world: &World) -> CheckReport {
     let ring = world.topology.ring();
     let record = world.topology.record();
     let members = &record.members;
-    let copies = record.copies;
+    let replicas = record.replicas;
     let probes = probes(ring);
-    let naive = NaiveRing::new(members, copies);
+    let naive = NaiveRing::new(members, replicas);
     let member_count = members.len() as u64;
     let probe_count = probes.len() as u64;
 
     let mut report = CheckReport::default();
-    report.add("RING-1", member_count, join_order(ring, members, copies));
+    report.add("RING-1", member_count, join_order(ring, members, replicas));
     report.add(
         "RING-2, RING-3",
         probe_count,
-        owners(ring, &naive, &probes, members.len().min(copies.into())),
+        owners(ring, &naive, &probes, members.len().min(replicas.into())),
     );
-    report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
+    report.add("RING-4", probe_count, removal(&naive, &probes, members, replicas));
     report.add("RING-5", member_count, shares(ring, members));
     report.add("RING-6", probe_count, check_replica_status(world, &naive, &probes));
     report
@@ -122,7 +122,7 @@ fn probes(ring: &Ring) -> Vec<Token> {
 }
 
 /// RING-1: checks that tokens ascend, and that the order of joining makes no difference.
-fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
+fn join_order(ring: &Ring, members: &[Member], replicas: u8) -> Vec<Violation> {
     let mut violations = Vec::new();
     if !ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other) {
         let subject = "the tokens of the ring";
@@ -131,7 +131,7 @@ fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
     }
 
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
-    if Ring::from_members(&reversed, copies) != *ring {
+    if Ring::from_members(&reversed, replicas) != *ring {
         let subject = "the members join in reverse order";
         let found = "a different ring";
         violations.push(Violation::new(Invariant::Ring1, subject, found, "the same ring"));
@@ -165,9 +165,14 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
 
 /// RING-4: checks that the last member to join is the only new owner of any token, and displaces at
 /// most one node.
-fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<Violation> {
+fn removal(
+    naive: &NaiveRing,
+    probes: &[Token],
+    members: &[Member],
+    replicas: u8,
+) -> Vec<Violation> {
     let Some((last, others)) = members.split_last() else { return Vec::new() };
-    let earlier = NaiveRing::new(others, copies);
+    let earlier = NaiveRing::new(others, replicas);
 
     let mut violations = Vec::new();
     for &token in probes {

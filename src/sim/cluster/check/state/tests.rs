@@ -386,7 +386,7 @@ fn joining(stage: Stage) -> (Cluster, Key, Vec<NodeId>, NodeId) {
     }
     let record = cluster.world.topology.record();
     let (_, members) = record.change.as_ref().unwrap();
-    let next = Ring::from_members(members, record.copies);
+    let next = Ring::from_members(members, record.replicas);
     let joiner = *cluster.world.nodes.keys().last().unwrap();
     let mut keys = (0..20).map(|n: u32| Key::new(n.to_string()).unwrap());
     let key = keys.find(|key| next.owners(key.token()).contains(joiner)).unwrap();
