@@ -604,6 +604,7 @@ mod tests {
         for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
             assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
         }
+
         for text in [
             "",
             "-",

@@ -114,10 +114,10 @@ impl KeyValueStore {
             inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
-            let old = inner
-                .get_all(chunk, CacheMode::Peek, |op| inner.visible(op))
-                .into_iter()
-                .collect::<Result<Vec<_>, _>>()?;
+
+            let reads = inner.get_all(chunk, CacheMode::Peek, |op| inner.visible(op));
+            let old: Vec<_> = reads.into_iter().collect::<Result<_, _>>()?;
+
             let puts = chunk.iter().zip(&old).filter_map(|(key, old)| {
                 let tombstone = inner.removal(old.is_some())?;
                 Some((key.clone(), tombstone))
@@ -125,7 +125,7 @@ impl KeyValueStore {
             for stored in inner.put_all(puts, |op| inner.stored(op)) {
                 stored?;
             }
-            removed += old.iter().flatten().count();
+            removed += old.iter().filter(|entry| entry.is_some()).count();
         }
         Ok(removed)
     }

@@ -242,8 +242,8 @@ pub fn count(inner: &StoreInner) -> u64 {
         }
     });
 
-    // The total is higher than `keys * replicas` if a server still has a value of a deleted key. The
-    // totals are read again, because a write or a ring change may have raced with the count.
+    // The total is higher than `keys * replicas` if a server still has a value of a deleted key.
+    // The totals are read again, because a write or a ring change may have raced with the count.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
@@ -260,7 +260,7 @@ pub fn count(inner: &StoreInner) -> u64 {
 struct ValueTotals {
     epoch: Epoch,
     values: u64,
-    /// The number of copies that each key should have.
+    /// The number of replicas that each key should have.
     replicas: u64,
 }
 

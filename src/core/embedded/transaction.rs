@@ -167,9 +167,9 @@ impl Txn<'_> {
     /// Returns the key's value as the transaction sees it. It asks the servers only the first time.
     fn read(&mut self, key: &Key, cache: CacheMode) -> Result<KeyWrite, Error> {
         if !self.draft.knows(key) {
-            let started =
-                &mut self.inner.driver.start_get(key.clone(), self.inner.majority(), cache);
-            let entry = self.inner.visible(self.inner.run(started))?;
+            let mut get = self.inner.driver.start_get(key.clone(), self.inner.majority(), cache);
+            let entry = self.inner.visible(self.inner.run(&mut get))?;
+
             let expires = entry.as_ref().and_then(|entry| entry.expires);
             let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
             self.draft.observe(key.clone(), found, expires);
@@ -204,7 +204,8 @@ impl KeyValueStore {
     ///     txn.set("paid:17", "")?;
     ///     Ok::<_, kvsim_core::Error>(true)
     /// })?;
-    /// assert!(has_paid && store.get("ann")? == Some(b"70".to_vec()));
+    /// assert!(has_paid);
+    /// assert_eq!(store.get("ann")?, Some(b"70".to_vec()));
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     ///

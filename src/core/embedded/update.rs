@@ -133,6 +133,7 @@ impl KeyValueStore {
         let key = Key::new(key.as_ref())?;
         let mut retries = Retries::new(&inner.reservations);
         loop {
+            // Run `change` without the key's lock, then write only if the value is still the same.
             let seen = inner.get(key.clone(), CacheMode::Peek)?.and_then(|entry| entry.value);
             let run = ClosureRun::new("update");
             let new = run.call(inner, || change(seen.as_deref()));
@@ -186,12 +187,12 @@ impl KeyValueStore {
                 }
                 None => 0,
             };
-            let sum = number.checked_add(by).ok_or_else(|| ClusterError::Overflow {
-                key: name(),
-                number,
-                by,
-            })?;
-            Ok((Some(inner.successor(old, sum.to_string().as_bytes())?), sum))
+            let Some(sum) = number.checked_add(by) else {
+                return Err(ClusterError::Overflow { key: name(), number, by }.into());
+            };
+
+            let next = inner.successor(old, sum.to_string().as_bytes())?;
+            Ok((Some(next), sum))
         })
     }
 

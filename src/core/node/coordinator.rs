@@ -35,7 +35,7 @@ use super::hinted_handoff::HintedHandoff;
 use super::local::Local;
 use super::{NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
-use crate::protocol::message::{Refusal, Reply};
+use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{
     Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable,
     believed_dead,
@@ -322,17 +322,8 @@ impl Coordinator {
         loop {
             // A step may have replaced the operation.
             operation.set_clocks(cx.now.monotonic, cx.now.wall);
-            let run = cx.local.run();
-            let sent = cx.now.monotonic;
-            let id = RequestId::Task {
-                run,
-                task: task.id,
-                operation: task.operation(),
-                attempt: task.attempt,
-                sent,
-            };
-
             let step = operation.poll();
+
             // Any other step starts a new round, whose requests are not retries.
             if !matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. }) {
                 is_retry = false;
@@ -341,46 +332,35 @@ impl Coordinator {
             match step {
                 Step::Send { to, request } => {
                     let request = request.clone();
-                    let is_extra = is_retry || operation.is_speculative();
-                    if self.resends.admit(sent, &mut task.sent, to, &request, is_extra) {
-                        cx.local.send(to, id, Body::Request(request));
-                    } else {
-                        operation.withhold(to, task.sent.next_try(sent));
-                    }
+                    self.send(cx, &mut task, &mut operation, to, request, is_retry);
                 }
-                Step::SendTopology { to } => cx.local.send_topology(to, id),
+                Step::SendTopology { to } => {
+                    let id = cx.request_id(&task);
+                    cx.local.send_topology(to, id);
+                }
                 Step::Replan(topology) => {
                     cx.adopt(&topology);
                     task.replan(cx.local, &mut operation);
                 }
-                Step::NewVersion { above } => {
-                    let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
-                    let version =
-                        task.assign_version(cx.now, cx.local, value, expires, above).version;
-                    task.retried_for_skew |= operation.is_hidden_put();
-                    operation.set_version(version);
-                    // A late reply about the old version must not count for the new one.
-                    task.next_attempt();
-                }
-                Step::Hint { target } => {
-                    task.hinted.push(target);
-                    let Some(entry) = task.written.clone() else { continue };
-                    let put = (task.operation(), (task.id, task.attempt));
-                    cx.handoff.keep(cx.now, cx.local, put, target, task.key().clone(), entry);
-                }
+                Step::NewVersion { above } => cx.renew_version(&mut task, &mut operation, above),
+                Step::Hint { target } => cx.keep_hint(&mut task, target),
+                Step::NewBallot { above } => task.prepare(cx.now, cx.local, &mut operation, above),
+                Step::Propose(entry) => task.note_entry(cx.local, entry),
+
+                // An outvoted request waits for a read that it shares with others of its key.
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
                     *operation = self.shared_reads.join(cx.now, cx.local, &mut task, goal);
                 }
+                // If that read is outvoted too, a new task repeats it, or it becomes an update.
                 Step::Outvoted(Goal::Get { ballot })
                     if self.shared_reads.read_again(cx.now, cx.local, &task, ballot) =>
                 {
                     return self.tasks.remove(&task);
                 }
                 Step::Outvoted(goal) => {
-                    *operation = self.updates.continue_as_update(cx.local, &mut task, goal)
+                    *operation = self.updates.continue_as_update(cx.local, &mut task, goal);
                 }
-                Step::NewBallot { above } => task.prepare(cx.now, cx.local, &mut operation, above),
-                Step::Propose(entry) => task.note_entry(cx.local, entry),
+
                 Step::Answer(outcome) => self.on_outcome(cx, &mut task, outcome, &operation),
                 // Nobody needs the remaining replies, and the deadline may be a minute away.
                 Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => {
@@ -393,6 +373,27 @@ impl Coordinator {
 
         let wanted = operation.wake_at();
         self.tasks.park(cx.now, (task, operation), wanted);
+    }
+
+    /// Sends a request to a replica, unless the retry budget withholds it.
+    #[inline]
+    fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        task: &mut Task,
+        operation: &mut Operation,
+        to: NodeId,
+        request: Request,
+        is_retry: bool,
+    ) {
+        let now = cx.now.monotonic;
+        let is_extra = is_retry || operation.is_speculative();
+        if self.resends.admit(now, &mut task.sent, to, &request, is_extra) {
+            let id = cx.request_id(task);
+            cx.local.send(to, id, Body::Request(request));
+        } else {
+            operation.withhold(to, task.sent.next_try(now));
+        }
     }
 
     /// Delivers a task's outcome, unless the request has more to do: wait for an intent, or write a
@@ -647,6 +648,36 @@ impl Coordinator {
 impl Context<'_> {
     fn adopt(&mut self, topology: &Arc<Topology>) {
         self.control.adopt(self.now, self.local, self.handoff, topology);
+    }
+
+    /// Returns the id of a request that `task` sends now. The reply carries it back.
+    #[inline]
+    fn request_id(&self, task: &Task) -> RequestId {
+        RequestId::Task {
+            run: self.local.run(),
+            task: task.id,
+            operation: task.operation(),
+            attempt: task.attempt,
+            sent: self.now.monotonic,
+        }
+    }
+
+    /// Restarts a put with a version greater than `above`.
+    fn renew_version(&mut self, task: &mut Task, put: &mut Operation, above: Version) {
+        let Some(Entry { value, expires, .. }) = task.written.take() else { return };
+        let version = task.assign_version(self.now, self.local, value, expires, above).version;
+        task.retried_for_skew |= put.is_hidden_put();
+        put.set_version(version);
+        // A late reply about the old version must not count for the new one.
+        task.next_attempt();
+    }
+
+    /// Keeps the task's write as a hint for the replica `target`.
+    fn keep_hint(&mut self, task: &mut Task, target: NodeId) {
+        task.hinted.push(target);
+        let Some(entry) = task.written.clone() else { return };
+        let put = (task.operation(), (task.id, task.attempt));
+        self.handoff.keep(self.now, self.local, put, target, task.key().clone(), entry);
     }
 
     /// Orders the replicas for a read below a majority, so that they share the reads of a popular

@@ -97,15 +97,13 @@ impl RestoreWait {
         let voters =
             missing_voters(&record.voters, can_vote).into_iter().filter(|voter| !is_up(*voter));
         let awaited: BTreeSet<NodeId> = donors.chain(voters).collect();
-        RestoreWait {
-            nodes: awaited
-                .iter()
-                .filter_map(|node| Some(topology.label(*node)?.to_string()))
-                .collect(),
-            // A removal cannot begin during another change, and has to leave a voter.
-            can_remove: record.change.is_none()
-                && record.members.iter().any(|member| can_vote(member.id)),
-        }
+        let labels = awaited.iter().filter_map(|node| topology.label(*node));
+        let nodes = labels.map(|label| label.to_string()).collect();
+
+        // A removal cannot begin during another change, and has to leave a voter.
+        let can_remove =
+            record.change.is_none() && record.members.iter().any(|member| can_vote(member.id));
+        RestoreWait { nodes, can_remove }
     }
 }
 

@@ -56,33 +56,9 @@ impl Body {
     /// Returns the bytes of the keys and values in the message: see
     /// [`frame_bytes`](crate::types::Limits::frame_bytes).
     pub fn data_bytes(&self) -> usize {
-        let of_key = |key: &Key| key.bytes().len();
-        let of_versions = |versions: &[(Key, Version)]| {
-            versions.iter().map(|(key, _)| of_key(key)).sum::<usize>()
-        };
         match self {
-            Body::Request(Request::Put { key, entry, .. }) => of_key(key) + entry.data_bytes(),
-            Body::Request(
-                Request::Get { key, .. }
-                | Request::Version { key, .. }
-                | Request::Prepare { key, .. },
-            ) => of_key(key),
-            Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
-            Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
-            Body::Request(Request::Absorb { entries, .. })
-            | Body::Answer(Ok(Reply::Page { entries, .. })) => {
-                entries.iter().map(|(key, entry)| of_key(key) + entry.data_bytes()).sum()
-            }
-            Body::Request(
-                Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. },
-            )
-            | Body::Answer(Ok(Reply::Versions { versions, .. })) => of_versions(versions),
-            Body::Answer(Ok(Reply::Missing { keys, deleted })) => {
-                keys.iter().map(of_key).sum::<usize>() + of_versions(deleted)
-            }
-            Body::Answer(Ok(Reply::Value { entry, .. })) => {
-                entry.as_ref().map_or(0, Entry::data_bytes)
-            }
+            Body::Request(request) => request_bytes(request),
+            Body::Answer(Ok(reply)) => reply_bytes(reply),
             _ => 0,
         }
     }
@@ -152,3 +128,41 @@ impl OperationId {
 /// tombstone write.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TaskId(pub u64);
+
+fn request_bytes(request: &Request) -> usize {
+    match request {
+        Request::Put { key, entry, .. } => key.bytes().len() + entry.data_bytes(),
+        Request::Get { key, .. }
+        | Request::Version { key, .. }
+        | Request::Prepare { key, .. }
+        | Request::Page { after: Some(key), .. } => key.bytes().len(),
+        Request::Entries { keys, .. } => keys_bytes(keys),
+        Request::Absorb { entries, .. } => entries_bytes(entries),
+        Request::Confirm { versions, .. } => versions_bytes(versions),
+        Request::Drop { deleted, .. } => versions_bytes(deleted),
+        _ => 0,
+    }
+}
+
+fn reply_bytes(reply: &Reply) -> usize {
+    match reply {
+        Reply::Value { entry: Some(entry), .. } => entry.data_bytes(),
+        Reply::Page { entries, .. } => entries_bytes(entries),
+        Reply::Versions { versions, .. } => versions_bytes(versions),
+        Reply::Missing { keys, deleted } => keys_bytes(keys) + versions_bytes(deleted),
+        _ => 0,
+    }
+}
+
+fn keys_bytes(keys: &[Key]) -> usize {
+    keys.iter().map(|key| key.bytes().len()).sum()
+}
+
+fn entries_bytes(entries: &[(Key, Entry)]) -> usize {
+    entries.iter().map(|(key, entry)| key.bytes().len() + entry.data_bytes()).sum()
+}
+
+/// Counts only the keys, because a version is not client data.
+fn versions_bytes(versions: &[(Key, Version)]) -> usize {
+    versions.iter().map(|(key, _)| key.bytes().len()).sum()
+}

@@ -418,6 +418,7 @@ impl RingChange {
     /// Returns the progress, from 0 to 100. Streams take most of the time, so they take most of the
     /// scale.
     pub fn percent(&self) -> u8 {
+        // Each stage has a fixed share. Only streaming, which takes longest, advances within it.
         let streamed = |from: usize, to: usize| {
             from + (to - from) * self.run.finished / self.run.streams.len().max(1)
         };

@@ -540,11 +540,16 @@ fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
 fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError> {
     let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
     let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
-    let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
-    let dirs: Vec<_> = dirs
-        .filter(|dir| *dir == rewrite::OLD || check_label(dir).is_ok())
-        .map(str::to_owned)
-        .collect();
+
+    // Descend only into the directories that kvsim may have created.
+    let mut dirs = Vec::new();
+    for name in &names {
+        if let Some(dir) = name.strip_suffix('/')
+            && (dir == rewrite::OLD || check_label(dir).is_ok())
+        {
+            dirs.push(dir.to_owned());
+        }
+    }
     for dir in dirs {
         for name in disk.list(&dir).map_err(|error| unreadable(&dir, error))? {
             if dir == rewrite::OLD && rewrite::original_name(&name).is_none() {
@@ -553,6 +558,7 @@ fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError>
             names.push(format!("{dir}/{name}"));
         }
     }
+
     names.retain(|name| !name.ends_with('/'));
     Ok(names)
 }

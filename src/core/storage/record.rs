@@ -314,12 +314,15 @@ impl RecordBody {
         let bytes = &mut bytes;
         let body = match kind {
             KIND_VERSION => get_write(bytes)?,
-            KIND_DISCARD => RecordBody::Discard {
-                upto: get_version(bytes)?,
-                ranges: (0..bytes.len() / RANGE_BYTES)
-                    .map(|_| get_range(bytes))
-                    .collect::<Result<_, _>>()?,
-            },
+            KIND_DISCARD => {
+                let upto = get_version(bytes)?;
+                // The ranges need no count: they are the rest of the record.
+                let mut ranges = Vec::new();
+                while bytes.len() >= RANGE_BYTES {
+                    ranges.push(get_range(bytes)?);
+                }
+                RecordBody::Discard { upto, ranges }
+            }
             KIND_FLOOR => {
                 RecordBody::Floor { range: get_range(bytes)?, version: get_version(bytes)? }
             }
@@ -332,7 +335,8 @@ impl RecordBody {
                 RecordBody::Recovering { lost: LostData::ALL[usize::from(bytes.get_u8())] }
             }
             KIND_BOOT => {
-                RecordBody::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) }
+                let id = bytes.try_get_u128_le()?;
+                RecordBody::Boot { boot: if id == 0 { None } else { Some(id) } }
             }
             KIND_BALLOT => RecordBody::Ballot { encoded: take(bytes).to_vec() },
             KIND_INCARNATION => RecordBody::Incarnation { incarnation: bytes.try_get_u64_le()? },

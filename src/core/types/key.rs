@@ -153,9 +153,14 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
         if !first.is_empty() {
             return Key::new(first).map_err(de::Error::custom);
         }
+
+        // A client's key is never empty, so an empty string announces a hidden key.
         let kind = strings.next_element()?.unwrap_or_default();
-        let key = Key::decode(kind, strings.next_element()?.unwrap_or_default());
-        key.filter(Key::is_hidden).ok_or_else(|| de::Error::custom("not a hidden key"))
+        let bytes = strings.next_element()?.unwrap_or_default();
+        match Key::decode(kind, bytes) {
+            Some(key) if key.is_hidden() => Ok(key),
+            _ => Err(de::Error::custom("not a hidden key")),
+        }
     }
 }
 

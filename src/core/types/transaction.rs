@@ -235,6 +235,8 @@ impl IntentChange {
                 if !is_committed {
                     return Some(with_intent(None));
                 }
+
+                // The commit turns the intent into the key's value.
                 let lineage = Some(lineage.followed_by(version));
                 Some(Entry { value: own.value.clone(), version, expires: own.expires, lineage })
             }

@@ -80,14 +80,18 @@ impl KeyChange {
         now: Time,
         expires: Option<Time>,
     ) -> Result<(Option<Value>, Option<Time>), Unchanged> {
+        // A deleted or expired key counts as missing.
         let found = old.and_then(|old| Some((old.visible(now)?, old)));
+
         match self {
             KeyChange::Write { value, condition } => {
                 let found = found.map(|(value, old)| (value.clone(), old.id()));
                 if !condition.holds(found.as_ref()) {
                     return Err(Unchanged::Condition(found));
                 }
-                Ok((value.clone(), if value.is_some() { expires } else { None }))
+
+                let expires = if value.is_some() { expires } else { None };
+                Ok((value.clone(), expires))
             }
             &KeyChange::Increment(by) => {
                 let number = match found {
@@ -95,10 +99,10 @@ impl KeyChange {
                     None => 0,
                 };
                 let sum = number.checked_add(by).ok_or(Unchanged::Overflow { number, by })?;
-                Ok((
-                    Some(sum.to_string().as_bytes().into()),
-                    found.and_then(|(_, old)| old.expires),
-                ))
+
+                // An increment keeps the key's expiry.
+                let expires = found.and_then(|(_, old)| old.expires);
+                Ok((Some(sum.to_string().as_bytes().into()), expires))
             }
         }
     }

@@ -112,16 +112,22 @@ impl InlineDriver {
             return requests.into_iter().map(deliver).collect();
         }
 
+        // The threads take requests from one queue until it is empty.
         let queue = Mutex::new(requests);
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let work = || iter::from_fn(next).map(deliver).collect::<Vec<_>>();
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).filter_map(|_| try_spawn(scope, work)).collect();
-            let theirs = others
-                .into_iter()
-                .flat_map(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic)));
-            // `theirs` is lazy, so this thread does its share before it waits for the others.
-            work().into_iter().chain(theirs).collect()
+
+            // This thread does its share before it waits for the others.
+            let mut replies = work();
+            for other in others {
+                match other.join() {
+                    Ok(theirs) => replies.extend(theirs),
+                    Err(panic) => resume_unwind(panic),
+                }
+            }
+            replies
         })
     }
 

@@ -107,14 +107,12 @@ impl<'a, T> CommitRound<'a, T> {
         // WALs that another thread is writing come last: by then it has often written this round's
         // records too.
         self.wals.retain(|&(node, durability)| {
-            let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability))
-            else {
-                return true;
-            };
-            if let Err(refusal) = committed {
+            let committed = replica(node).and_then(|replica| replica.try_commit(durability));
+            let must_wait = committed.is_none();
+            if let Some(Err(refusal)) = committed {
                 failed.push((node, refusal));
             }
-            false
+            must_wait
         });
         for (node, durability) in self.wals.drain(..) {
             let committed = match replica(node) {
@@ -128,6 +126,7 @@ impl<'a, T> CommitRound<'a, T> {
         // Old tables keep withdrawn replicas alive, which blocks a server's removal.
         self.earlier.clear();
 
+        // Release the replies. A replica whose commit failed must not acknowledge anything.
         for (tag, from, answer) in self.held.drain(..) {
             let failure = failed.iter().find(|(node, _)| *node == from);
             match failure {

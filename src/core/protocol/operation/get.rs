@@ -212,19 +212,21 @@ impl Get {
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == GetState::Open {
-            match self.advance() {
-                VoteResult::Won => return self.answer(),
-                VoteResult::Lost
-                    if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) =>
-                {
-                    self.state = GetState::Outvoted
-                }
+            let verdict = self.advance();
+            if verdict == VoteResult::Won {
+                return self.answer();
+            }
+            if verdict == VoteResult::Lost {
                 // Under a newer topology the get may still succeed.
-                VoteResult::Lost if self.replan.topology.is_none() => {
+                let may_replan = self.replan.topology.is_some();
+                if self.is_repair_outvoted() {
+                    self.state = GetState::Outvoted;
+                } else if !may_replan {
                     return self.give_up(Outcome::Failed);
                 }
-                VoteResult::Lost | VoteResult::Pending => {}
             }
+
+            // The deadline comes after the verdict, so that a get with a quorum still succeeds.
             if self.timed_out {
                 return self.give_up(Outcome::Indeterminate);
             }
@@ -233,25 +235,33 @@ impl Get {
             }
         }
 
-        if self.state == GetState::Outvoted {
-            self.state = GetState::Closed;
-            return Step::Outvoted(Goal::Get { ballot: self.ballot });
+        // The state may have changed above. An answered get stays only for late replies.
+        match self.state {
+            GetState::Outvoted => {
+                self.state = GetState::Closed;
+                Step::Outvoted(Goal::Get { ballot: self.ballot })
+            }
+            GetState::Answered if self.timed_out || self.is_quiet() => {
+                self.state = GetState::Closed;
+                Step::Drained
+            }
+            GetState::Open | GetState::Answered => self.next_send(),
+            GetState::Closed => Step::Drained,
         }
+    }
 
-        if self.timed_out || (self.state == GetState::Answered && self.is_quiet()) {
-            self.state = GetState::Closed;
+    /// Returns the next request of the write-back if one has begun, or else of the read.
+    #[inline]
+    fn next_send(&mut self) -> Step<'_> {
+        let Some(repair) = &mut self.repair else { return self.read.poll() };
+        match repair.progress.next_send(true) {
+            Some(replica) => replica.step(&repair.request),
+            None => Step::Wait,
         }
-        if self.state == GetState::Closed {
-            return Step::Drained;
-        }
+    }
 
-        match &mut self.repair {
-            Some(repair) => match repair.progress.next_send(true) {
-                Some(replica) => replica.step(&repair.request),
-                None => Step::Wait,
-            },
-            None => self.read.poll(),
-        }
+    fn is_repair_outvoted(&self) -> bool {
+        self.repair.as_ref().is_some_and(|repair| repair.is_outvoted())
     }
 
     fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {

@@ -217,7 +217,7 @@ impl Operation {
     /// Restarts an update after an epoch change, because votes do not carry over between epochs.
     pub(crate) fn replan_update(&mut self) {
         if let Operation::Update(update) = self
-            && matches!(update.round, Round::Prepare { .. } | Round::Accept { .. })
+            && update.is_asking()
         {
             update.round = Round::NeedsBallot;
         }
@@ -241,15 +241,12 @@ impl Update {
             Round::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
             Round::Answered(_) => return self.next_send(),
             Round::Accept { effect, .. } if verdict == VoteResult::Won => {
-                self.round = Round::Answered(effect.clone());
-                return Step::Answer(Outcome::Stored {
-                    version: self.ballot,
-                    acks: self.progress.acks,
-                    newer: None,
-                });
+                return self.answer(effect.clone());
             }
-            _ if is_late => return self.give_up(),
             _ => {}
+        }
+        if is_late {
+            return self.give_up();
         }
         if let Some(topology) = self.replan.topology.take() {
             return Step::Replan(topology);
@@ -258,7 +255,11 @@ impl Update {
         // If the votes have decided the current round, move on to the next one.
         match (&self.round, verdict) {
             (Round::Prepare { newest, floor }, VoteResult::Won) => {
-                let newest = newest.clone().filter(|entry| entry.version > *floor);
+                // An entry that a voter's floor covers was deleted, and its tombstone purged.
+                let newest = match newest {
+                    Some(entry) if entry.version > *floor => Some(entry.clone()),
+                    _ => None,
+                };
                 let Some((entry, effect)) = self.decide(newest, *floor) else {
                     self.round = Round::Closed;
                     return Step::Answer(Outcome::Contended { may_have_written: true });
@@ -267,7 +268,7 @@ impl Update {
             }
             (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
                 // A higher ballot helps only if a majority remains after the permanent failures.
-                if self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost {
+                if self.is_refused() {
                     return self.give_up();
                 }
                 self.back_off();
@@ -275,11 +276,16 @@ impl Update {
             _ => {}
         }
 
-        // Tell the driver what the round, which may be a new one, needs.
+        self.poll_round()
+    }
+
+    /// Returns the step that the current round needs from the driver.
+    fn poll_round(&mut self) -> Step<'_> {
         match &mut self.round {
             Round::NeedsBallot => Step::NewBallot { above: self.highest },
             Round::BackingOff if self.gives_way => self.give_up(),
-            Round::Accept { is_announced: is_announced @ false, .. } => {
+            // The driver learns the entry before any replica does.
+            Round::Accept { is_announced, .. } if !*is_announced => {
                 *is_announced = true;
                 let Some(Request::Put { entry, .. }) = &self.request else {
                     unreachable!("an accept is a put")
@@ -289,6 +295,13 @@ impl Update {
             Round::Prepare { .. } | Round::Accept { .. } => self.next_send(),
             _ => Step::Wait,
         }
+    }
+
+    /// Ends an accept that has reached a majority.
+    fn answer(&mut self, effect: Effect) -> Step<'static> {
+        self.round = Round::Answered(effect);
+        let acks = self.progress.acks;
+        Step::Answer(Outcome::Stored { version: self.ballot, acks, newer: None })
     }
 
     /// Ends a prepare that has reached a majority, and schedules `entry` for the replicas.
@@ -339,14 +352,18 @@ impl Update {
     /// Computes the entry to write over `newest`, and the effect for the client. Returns `None` if
     /// it cannot tell whether an earlier attempt took effect.
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
+        // A plain put has no lineage, so a new one begins at its version.
         let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
+
         // A coordinator with a slower clock must not see a value that this update has found
         // expired.
         if old.visible(self.expiry_clock).is_none() {
             old = old.without_value();
         }
+
+        // An update that changes nothing still writes this: the old state under the new ballot.
         let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
 
         // An earlier attempt took effect after all. Report its result instead of applying the
@@ -356,7 +373,9 @@ impl Update {
         }
 
         // The lineage does not go back to the first attempt, so that attempt may have taken effect.
-        if let Some((id, value)) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
+        if let Some((id, value)) = self.sent.first()
+            && !lineage.reaches(*id)
+        {
             // A put does not depend on the old value, so it can count as overwritten by a newer
             // plain put. That does not hold for a put from the future, which may have been
             // acknowledged long before this one began.
@@ -368,20 +387,27 @@ impl Update {
         }
 
         // No earlier attempt took effect, so it is safe to apply the goal now.
-        let next = match &self.goal {
-            Goal::Change { .. } if old.intent().is_some() => return Some((kept, Effect::Read)),
-            Goal::Intent(change) => {
-                return Some((change.apply(&old, self.ballot).unwrap_or(kept), Effect::Read));
-            }
+        Some(self.apply_goal(&old, kept, &lineage))
+    }
+
+    /// Applies the goal to the `old` entry, whose history is `lineage`. Returns the entry to write,
+    /// which is `kept` if nothing changes, and the effect for the client.
+    fn apply_goal(&mut self, old: &Entry, kept: Entry, lineage: &Lineage) -> (Entry, Effect) {
+        let (value, expires) = match &self.goal {
+            // A transaction holds the key, so the change has to wait.
+            Goal::Change { .. } if old.intent().is_some() => return (kept, Effect::Read),
             Goal::Change { change, expires } => {
-                change.apply(Some(&old), self.expiry_clock, *expires)
+                match change.apply(Some(old), self.expiry_clock, *expires) {
+                    Ok(changed) => changed,
+                    Err(reason) => return (kept, Effect::Unchanged(reason)),
+                }
             }
-            Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
-            Goal::Get { .. } => return Some((kept, Effect::Read)),
-        };
-        let (value, expires) = match next {
-            Ok(next) => next,
-            Err(reason) => return Some((kept, Effect::Unchanged(reason))),
+            Goal::Put(entry) => (entry.value.clone(), entry.expires),
+            Goal::Intent(change) => {
+                let entry = change.apply(old, self.ballot).unwrap_or(kept);
+                return (entry, Effect::Read);
+            }
+            Goal::Get { .. } => return (kept, Effect::Read),
         };
 
         // Remember the write, so that a later attempt can look for it in the lineage.
@@ -393,7 +419,7 @@ impl Update {
             expires,
             lineage: Some(lineage.followed_by(id)),
         };
-        Some((entry, Effect::Written { id, value }))
+        (entry, Effect::Written { id, value })
     }
 
     /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have
@@ -416,8 +442,8 @@ impl Update {
 
     fn give_up(&mut self) -> Step<'static> {
         let may_have_written = !self.sent.is_empty();
-        let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
-        let is_refused = self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost;
+        let is_asking = self.is_asking();
+        let is_refused = self.is_refused();
         let is_waiting_for_others =
             matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
         self.round = Round::Closed;
@@ -444,11 +470,19 @@ impl Update {
     }
 
     pub(super) fn missing(&self) -> Option<MissingReplicas> {
-        let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
-        if !is_asking || self.is_outvoted() {
+        if !self.is_asking() || self.is_outvoted() {
             return None;
         }
         Some(self.progress.missing(|replica| replica.state != Done))
+    }
+
+    fn is_asking(&self) -> bool {
+        matches!(self.round, Round::Prepare { .. } | Round::Accept { .. })
+    }
+
+    /// Returns `true` if so many replicas have failed that no ballot can reach a majority.
+    fn is_refused(&self) -> bool {
+        self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost
     }
 
     fn is_outvoted(&self) -> bool {
@@ -456,32 +490,43 @@ impl Update {
     }
 
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        if let (Ok(Reply::Value { entry: Some(entry), .. }), Round::Prepare { .. }) =
-            (&answer, &self.round)
+        match answer {
+            Ok(reply) => self.on_vote(from, reply),
+            Err(refusal) => self.on_refusal(from, refusal),
+        }
+    }
+
+    /// Counts a reply for or against the ballot, if it belongs to the current round.
+    fn on_vote(&mut self, from: NodeId, reply: Reply) {
+        // Even a reply that does not count shows how large the entry is.
+        if let Reply::Value { entry: Some(entry), .. } = &reply
+            && matches!(self.round, Round::Prepare { .. })
         {
             self.allow_time_for(entry);
         }
-        let planned = self.progress.plan.epoch;
+
         let Some(replica) = self.progress.asked(from) else { return };
         if !replica.is_pending() {
             return;
         }
+        // The driver's attempt numbers wrap around, so also reject replies that predate our ballot.
+        if predates(&reply, self.ballot) {
+            return;
+        }
 
         // `rival` is the version that our ballot must reach for this reply to count as a vote.
-        let rival = match (answer, &mut self.round) {
-            // The driver's attempt numbers wrap around, so also reject replies that predate our
-            // ballot.
-            (Ok(Reply::Value { ballot, .. }), _) if ballot < self.ballot => return,
-            (Ok(Reply::Stored { ballot, newer, .. }), _)
-                if Some(ballot).max(newer) < Some(self.ballot) =>
-            {
-                return;
-            }
+        let rival = match (reply, &mut self.round) {
             (
-                Ok(Reply::Value { entry, floor: own_floor, ballot, .. }),
+                Reply::Value { entry, floor: own_floor, ballot, .. },
                 Round::Prepare { newest, floor },
             ) => {
-                let rival = ballot.max(entry.as_ref().map_or(own_floor, |entry| entry.version));
+                let stored = match &entry {
+                    Some(entry) => entry.version,
+                    None => own_floor,
+                };
+                let rival = ballot.max(stored);
+
+                // Only votes decide the key's current state.
                 if rival <= self.ballot {
                     *floor = own_floor.max(*floor);
                     if let Some(entry) = entry
@@ -492,28 +537,10 @@ impl Update {
                 }
                 rival
             }
-            (Ok(Reply::Stored { ballot, .. }), Round::Accept { .. } | Round::Answered(_)) => ballot,
-            (Ok(Reply::Fenced { epoch, .. }), _) => return self.progress.on_fenced(from, epoch),
-            (Ok(_), _) => return,
-            (Err(Refusal::BelowFloor { floor }), _) => {
-                replica.state = Outvoted;
-                self.highest = self.highest.max(floor);
-                return self.progress.tally.fail(from);
-            }
-            (Err(Refusal::Behind { epoch }), _) if epoch < planned => return replica.on_behind(),
-            (Err(Refusal::Stale { topology }), _) if topology.epoch() > planned => {
-                replica.state = Outdated;
-                return self.replan.learn(topology);
-            }
-            (Err(refusal), _) => {
-                replica.state = Failed(match refusal {
-                    Refusal::Recovering => Recovering,
-                    Refusal::ReadOnly => ReadOnly,
-                    Refusal::Stopped => Stopped,
-                    _ => Refused,
-                });
-                return self.progress.tally.fail(from);
-            }
+            (Reply::Stored { ballot, .. }, Round::Accept { .. } | Round::Answered(_)) => ballot,
+            (Reply::Fenced { epoch, .. }, _) => return self.progress.on_fenced(from, epoch),
+            // The reply belongs to another round.
+            _ => return,
         };
 
         if rival <= self.ballot {
@@ -524,6 +551,37 @@ impl Update {
             replica.state = Outvoted;
             self.highest = self.highest.max(rival);
             self.progress.tally.fail(from);
+        }
+    }
+
+    fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
+        let planned = self.progress.plan.epoch;
+        let Some(replica) = self.progress.asked(from) else { return };
+        if !replica.is_pending() {
+            return;
+        }
+
+        match refusal {
+            // A ballot above the floor can still succeed.
+            Refusal::BelowFloor { floor } => {
+                replica.state = Outvoted;
+                self.highest = self.highest.max(floor);
+                self.progress.tally.fail(from);
+            }
+            Refusal::Behind { epoch } if epoch < planned => replica.on_behind(),
+            Refusal::Stale { topology } if topology.epoch() > planned => {
+                replica.state = Outdated;
+                self.replan.learn(topology);
+            }
+            refusal => {
+                replica.state = Failed(match refusal {
+                    Refusal::Recovering => Recovering,
+                    Refusal::ReadOnly => ReadOnly,
+                    Refusal::Stopped => Stopped,
+                    _ => Refused,
+                });
+                self.progress.tally.fail(from);
+            }
         }
     }
 
@@ -541,8 +599,11 @@ impl Update {
         if now >= self.deadline {
             self.deadline = Time(0);
         }
+        if now < self.retry_at || now >= self.deadline {
+            return;
+        }
+
         match self.round {
-            _ if now < self.retry_at || now >= self.deadline => {}
             Round::BackingOff => self.round = Round::NeedsBallot,
             // This attempt now depends on the silent replicas, whereas a higher ballot could
             // succeed without them.
@@ -554,6 +615,17 @@ impl Update {
             }
             _ => {}
         }
+    }
+}
+
+/// Returns `true` if the replica sent `reply` before it had seen the ballot `ours`.
+fn predates(reply: &Reply, ours: Version) -> bool {
+    match reply {
+        Reply::Value { ballot, .. } => *ballot < ours,
+        Reply::Stored { ballot, newer, .. } => {
+            *ballot < ours && newer.is_none_or(|newer| newer < ours)
+        }
+        _ => false,
     }
 }
 

@@ -276,6 +276,8 @@ impl Repair {
                     sum.add(part.digests.get(owner).copied().unwrap_or_default());
                 }
             }
+
+            // A new floor is worth its record if it purges tombstones or makes the floors agree.
             group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
             group.gets_floor = group.tombstones > 0
                 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);

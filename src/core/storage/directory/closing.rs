@@ -167,11 +167,14 @@ mod tests {
         };
         let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
         let wals = BTreeMap::from([("a".to_owned(), wal(5, "five", 50))]);
+
         directory.note_closed(&wals, None);
         assert_eq!(directory.closed_wals().unwrap().wals, wals);
+
         let damaged = directory.read_note(Note::Closed).unwrap().replace(" 50 ", " 40 ");
         directory.write_note(Note::Closed, &damaged).unwrap();
         assert!(directory.closed_wals().unwrap().wals.is_empty());
+
         directory.disk.create_dir("down").unwrap();
         directory.note_closed(&wals, None);
         assert!(directory.closed_wals().unwrap().wals.is_empty());
@@ -181,18 +184,17 @@ mod tests {
     fn grown_or_foreign_log_is_refused() {
         let wals = [("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))];
         let closed = ClosedWals { wals: wals.into(), time: None };
+
         let accepts = |label, found| closed.check(label, found, false).is_ok();
-        assert!(accepts("a", wal(5, "five", 50)) && accepts("b", wal(4, "four", 40)));
-        assert!(accepts("a", wal(5, "five", 49)) && accepts("a", wal(3, "three", 90)), "backups");
+        assert!(accepts("a", wal(5, "five", 50)));
+        assert!(accepts("b", wal(4, "four", 40)));
+        assert!(accepts("a", wal(5, "five", 49)), "backups");
+        assert!(accepts("a", wal(3, "three", 90)), "backups");
         assert!(accepts("left", wal(3, "three", 90)), "a backup of a node that has left");
-        assert!(
-            !accepts("a", wal(5, "five", 51)) && !accepts("b", wal(5, "five", 1)),
-            "it has grown"
-        );
-        assert!(
-            !accepts("a", wal(5, "other", 1)) && !accepts("new", wal(6, "six", 1)),
-            "a foreign topology"
-        );
+        assert!(!accepts("a", wal(5, "five", 51)), "it has grown");
+        assert!(!accepts("b", wal(5, "five", 1)), "it has grown");
+        assert!(!accepts("a", wal(5, "other", 1)), "a foreign topology");
+        assert!(!accepts("new", wal(6, "six", 1)), "a foreign topology");
         assert!(closed.check("a", wal(5, "five", 51), true).is_ok());
         assert!(closed.check("a", wal(6, "six", 1), true).is_err());
         assert!(ClosedWals::default().check("a", wal(6, "six", 1), false).is_ok());

@@ -140,11 +140,11 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
 /// moved it there.
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
-        Some((node, file)) => {
-            let is_wal_file = check_label(node).is_ok() && FileName::parse(file).is_some();
-            is_wal_file.then(|| format!("{node}/{file}"))
+        Some((node, file)) if check_label(node).is_ok() && FileName::parse(file).is_some() => {
+            Some(format!("{node}/{file}"))
         }
-        None => is_cluster_file(old).then(|| old.to_owned()),
+        None if is_cluster_file(old) => Some(old.to_owned()),
+        _ => None,
     }
 }
 

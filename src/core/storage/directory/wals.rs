@@ -2,6 +2,10 @@
 //!
 //! The simulated cluster, the embedded store and a live node all start this way. A topology is only
 //! bytes here, so the caller decodes it, and says which nodes are members.
+//!
+//! The rules that they share are here. Each has its own loop over the WALs, because the loops do
+//! different work: a live node has only one WAL, the simulator replays all WALs in parallel, and
+//! the embedded store needs a server's id from some topology before it can open that server.
 
 use super::{Directory, node_uid};
 use crate::storage::StorageError;

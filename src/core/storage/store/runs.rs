@@ -176,16 +176,20 @@ mod tests {
     #[test]
     fn chooses_run_with_most_garbage() {
         let run = |closed| run(closed, false);
+
         // A run never includes the open segment or the newest closed one.
         assert_eq!(run(&[(1_000, 501, 0), (1_000, 0, 0)]), None);
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 0, 0)]), Some(vec![0]));
+
         // Unless the whole WAL is wasteful.
         assert_eq!(run(&[(1_000, 250, 0)]), None);
         assert_eq!(run(&[(1_000, 249, 0)]), Some(vec![0]));
+
         // Droppable entries count as garbage only if no older segment has hidden entries.
         assert_eq!(run(&[(1_000, 400, 600), (500, 0, 0)]), Some(vec![0]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 400, 600), (9, 9, 0)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 900, 0), (1_000, 400, 600), (9, 9, 0)]), None);
+
         // The live records must fit one segment, and the run must be contiguous.
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 500, 0), (9, 9, 0)]), Some(vec![0, 1]));
         assert_eq!(
@@ -196,6 +200,7 @@ mod tests {
             run(&[(1_000, 100, 0), (1_000, 999, 0), (1_000, 100, 0), (9, 9, 0)]),
             Some(vec![0])
         );
+
         // Nothing is copied without need, and empty segments go with their neighbours, but never
         // alone.
         assert_eq!(run(&[(500, 500, 0), (1_000, 0, 0), (500, 500, 0), (9, 9, 0)]), Some(vec![1]));

@@ -79,6 +79,7 @@ struct NaiveReplay {
 impl NaiveReplay {
     /// `table` is used only to map tokens to shards.
     fn apply(&mut self, table: &Table, at: Location, epoch: Epoch, body: RecordBody) {
+        // Remember where the control records are. Of most kinds, only the latest one counts.
         match body {
             RecordBody::Version { .. } => {}
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
@@ -93,27 +94,7 @@ impl NaiveReplay {
             RecordBody::Version { key, entry } => {
                 self.write(table.index(key.token()), &key, Slot::new(&entry, at));
             }
-            RecordBody::Discard { ranges, upto } => {
-                let is_kept_ballot = |key: &Key| {
-                    upto == Version::MAX
-                        && key.is_ballot()
-                        && ranges.contains(&TokenRange::single(key.token()))
-                };
-                for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
-                    let is_discarded = |key: &Key, slot: &Slot| {
-                        part.contains(key.token()) && slot.version <= upto && !is_kept_ballot(key)
-                    };
-                    for (_, slot) in self.entries[shard].extract_if(is_discarded) {
-                        add_bytes(&mut self.hidden, slot.at);
-                    }
-                }
-                if upto == Version::MAX {
-                    self.floors.extend(ranges.iter().map(|range| (*range, None)));
-                    self.promises.extend(ranges.iter().map(|range| (*range, None)));
-                } else {
-                    self.cleared.extend(ranges.iter().map(|range| (*range, Some(upto))));
-                }
-            }
+            RecordBody::Discard { ranges, upto } => self.discard(table, &ranges, upto),
             RecordBody::Floor { range, version } => self.floors.push((range, Some(version))),
             RecordBody::Promise { range, version } => self.promises.push((range, Some(version))),
             RecordBody::Topology { .. } => self.epoch = epoch,
@@ -122,6 +103,33 @@ impl NaiveReplay {
             RecordBody::Boot { boot } => self.latest.boot = boot,
             RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
             RecordBody::Incarnation { incarnation } => self.latest.incarnation = incarnation,
+        }
+    }
+
+    /// Removes the entries in `ranges` up to the version `upto`. With [`Version::MAX`], the floors
+    /// and promises of those ranges go too.
+    fn discard(&mut self, table: &Table, ranges: &[TokenRange], upto: Version) {
+        let is_kept_ballot = |key: &Key| {
+            upto == Version::MAX
+                && key.is_ballot()
+                && ranges.contains(&TokenRange::single(key.token()))
+        };
+        for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
+            let is_discarded = |key: &Key, slot: &Slot| {
+                part.contains(key.token()) && slot.version <= upto && !is_kept_ballot(key)
+            };
+            for (_, slot) in self.entries[shard].extract_if(is_discarded) {
+                add_bytes(&mut self.hidden, slot.at);
+            }
+        }
+
+        for &range in ranges {
+            if upto == Version::MAX {
+                self.floors.push((range, None));
+                self.promises.push((range, None));
+            } else {
+                self.cleared.push((range, Some(upto)));
+            }
         }
     }
 
@@ -191,28 +199,15 @@ impl StoreCheck<'_> {
             if held.is_some() {
                 found += 1;
             }
-            match held {
-                None => report(Violation::new(
-                    Invariant::Wal3,
-                    format!("{name} in the table"),
-                    "no version",
-                    as_logged(logged.version),
-                )),
-                Some(slot) if slot == *logged => {}
-                Some(slot) => {
-                    let how = if slot.version == logged.version {
-                        "another location or expiry"
-                    } else {
-                        "another version"
-                    };
-                    report(Violation::new(
-                        Invariant::Wal3,
-                        format!("{name} in the table"),
-                        how,
-                        as_logged(logged.version),
-                    ));
-                }
-            }
+
+            let difference = match held {
+                Some(slot) if slot == *logged => continue,
+                Some(slot) if slot.version == logged.version => "another location or expiry",
+                Some(_) => "another version",
+                None => "no version",
+            };
+            let subject = format!("{name} in the table");
+            report(Violation::new(Invariant::Wal3, subject, difference, as_logged(logged.version)));
         }
 
         if found == self.shards.iter().map(|shard| shard.len()).sum::<usize>() {
@@ -264,10 +259,13 @@ impl StoreCheck<'_> {
                 if slot.tombstone {
                     tombstones += 1;
                 }
+
+                // An entry that may be purged counts as neither a key nor a part of the digest.
                 if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
                     bytes.droppable += u64::from(slot.at.length);
                     continue;
                 }
+
                 bytes.kept += u64::from(slot.at.length);
                 let sum = digest_of(key, slot.version);
                 digest.add(RangeDigest {
@@ -315,24 +313,24 @@ impl StoreCheck<'_> {
             }
         };
         for shard in self.shards {
-            let count = |select: &dyn Fn(&Key, &Slot) -> bool| {
-                shard.within(TokenRange::ALL).filter(|(key, slot)| select(key, slot)).count()
-            };
-            compare(
-                "droppable entries",
-                shard.droppable,
-                count(&|key, slot| shard.is_droppable(key, slot)),
-            );
-            compare(
-                "updated keys",
-                shard.updated,
-                count(&|key, slot| key.is_hidden() || slot.has_lineage),
-            );
-            compare(
-                "intents and records",
-                shard.unfinished,
-                count(&|key, slot| slot.is_unfinished(key)),
-            );
+            let mut droppable = 0;
+            let mut updated = 0;
+            let mut unfinished = 0;
+            for (key, slot) in shard.within(TokenRange::ALL) {
+                if shard.is_droppable(key, &slot) {
+                    droppable += 1;
+                }
+                if key.is_hidden() || slot.has_lineage {
+                    updated += 1;
+                }
+                if slot.is_unfinished(key) {
+                    unfinished += 1;
+                }
+            }
+
+            compare("droppable entries", shard.droppable, droppable);
+            compare("updated keys", shard.updated, updated);
+            compare("intents and records", shard.unfinished, unfinished);
         }
 
         let floors = self.wal.range_records.iter().filter(|(_, body)| is_floor(body));
@@ -419,6 +417,7 @@ impl StoreCheck<'_> {
             ));
         }
 
+        // Each cached value must be the one in the WAL.
         let mut weight = 0;
         for (key, cached) in cache.iter() {
             weight += limit.weight(cached);
@@ -437,6 +436,7 @@ impl StoreCheck<'_> {
                 ));
             }
         }
+
         let capacity = limit.capacity();
         if weight > capacity {
             let unit = if let CacheLimit::Bytes(_) = limit { "bytes" } else { "values" };

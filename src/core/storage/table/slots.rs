@@ -160,7 +160,8 @@ const EXPIRES: u32 = 1 << 30;
 const HAS_LINEAGE: u32 = 1 << 29;
 const HAS_INTENT: u32 = 1 << 28;
 const LENGTH: u32 = HAS_INTENT - 1;
-const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize && size_of::<(Key, PackedSlot)>() <= 64);
+const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize);
+const _: () = assert!(size_of::<(Key, PackedSlot)>() <= 64);
 
 #[cfg(test)]
 mod tests;

@@ -42,32 +42,41 @@ named_enum! {
 impl FileName {
     /// Returns `None` if `name` is not a WAL file name.
     pub fn parse(name: &str) -> Option<FileName> {
-        let is_number =
-            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let Some((digits, suffix)) =
-            name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits))
-        else {
-            if name == REMOVED {
-                return Some(FileName::Removed);
-            }
-            if name == UNSYNCED {
-                return Some(FileName::Unsynced);
-            }
-            return LossMarker::ALL
-                .into_iter()
-                .find(|loss| loss.name() == name)
-                .map(FileName::Marker);
-        };
+        if name == REMOVED {
+            return Some(FileName::Removed);
+        }
+        if name == UNSYNCED {
+            return Some(FileName::Unsynced);
+        }
+        if let Some(loss) = LossMarker::ALL.into_iter().find(|loss| loss.name() == name) {
+            return Some(FileName::Marker(loss));
+        }
 
-        // Sequence numbers begin at 1.
-        let first = digits.parse().ok().filter(|first| *first > 0)?;
+        // All other names begin with a sequence number, and those begin at 1.
+        let (digits, suffix) = name.split_at_checked(DIGITS)?;
+        if !is_number(digits) {
+            return None;
+        }
+        let first = digits.parse().ok()?;
+        if first == 0 {
+            return None;
+        }
+
         match suffix {
             ".wal" => Some(FileName::Segment(first)),
             ".tmp" => Some(FileName::Temporary),
             ".newest" => Some(FileName::Newest(first)),
-            _ => is_number(suffix.strip_prefix(".wal.damaged-")?).then_some(FileName::SetAside),
+            _ => {
+                let copy = suffix.strip_prefix(".wal.damaged-")?;
+                if is_number(copy) { Some(FileName::SetAside) } else { None }
+            }
         }
     }
+}
+
+/// Returns `true` if `text` is only digits. `parse` would also accept a sign.
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Returns the name of the segment that begins with the sequence number `first`.

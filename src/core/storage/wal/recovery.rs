@@ -40,7 +40,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, LostData, Record, RecordBody, RecordHeader, SegmentHeader};
 use crate::types::sync::Arc;
-use scan::WalScan;
+use scan::{WalDamage, WalScan};
 
 /// The outcome of WAL recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -102,49 +102,38 @@ pub(super) fn recover(
 ) -> Result<(Vec<Segment>, WrittenEnd, WalRecovery), StorageError> {
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
-    let mut known_loss = LostData::Nothing;
-    let mut has_acked_unsynced = false;
+
+    // Replay the valid records.
+    let mut past = PastRuns { known_loss: LostData::Nothing, has_acked_unsynced: false };
     let WalScan { mut segments, superseded, unproven, epoch, mut report, damage } =
         WalScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
-            match record.body {
-                RecordBody::Recovering { lost } => known_loss = lost,
-                RecordBody::Boot { boot } => has_acked_unsynced = boot.is_some(),
-                _ => {}
-            }
+            past.observe(&record);
             replay(at, record);
         })?;
 
-    // If there is a loss marker, an interrupted `--recover prefix` moved the newest segments aside.
+    // Find out what was lost. If there is a loss marker, an interrupted `--recover prefix` moved
+    // the newest segments aside.
     report.lacks_end =
         files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
-    let error = match &damage {
-        Some(damage) => Some(damage.error.clone()),
-        None if report.lacks_end => Some(StorageError::MissingSegment {
-            directory: directory.clone(),
-            after: report.last_sequence,
-        }),
-        None => None,
-    };
-    let loss = match error {
-        Some(error) if !options.recover_prefix => return Err(error),
-        Some(_) => Some(LossMarker::Promises),
-        None => files.loss,
-    };
-
-    // After a failed fsync the page cache can lose data without a reboot, so the boot id would not
-    // reveal the loss. The previous run may also have used a weaker sync policy than this one.
-    let may_be_acked = has_acked_unsynced || options.sync != SyncPolicy::Always;
-    let is_dropped = files.is_unsynced && report.torn.is_some() && may_be_acked;
-    // Do not overwrite the record of a worse loss.
-    let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
-    let loss = if has_lost_writes { loss.max(Some(LossMarker::Writes)) } else { loss };
+    let mut loss = files.loss;
+    if let Some(error) = corruption(directory, damage.as_ref(), &report) {
+        if !options.recover_prefix {
+            return Err(error);
+        }
+        loss = Some(LossMarker::Promises);
+    }
+    let has_lost_writes = past.has_lost_writes(&files, &report, options.sync);
+    if has_lost_writes {
+        loss = loss.max(Some(LossMarker::Writes));
+    }
 
     let unproven = match segments.last() {
         Some(last) => Some(read_end(disk, last, &unproven)?),
         None => None,
     };
 
-    // Validation has passed. No file is modified before this point.
+    // Validation has passed. No file is modified before this point. Mark any loss first, so that a
+    // crash during the later steps cannot hide it.
     remove(disk, &files.temporaries)?;
     if let Some(damage) = &damage {
         report.set_aside = Some(prefix::set_aside(disk, directory, &files, damage)?);
@@ -161,6 +150,7 @@ pub(super) fn recover(
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
 
+    // Cut off a torn write, and make the rest durable.
     let last_file = match (segments.last_mut(), unproven) {
         (Some(last), Some(end)) => Some(make_durable(disk, last, &end, &mut report)?),
         _ => None,
@@ -175,7 +165,7 @@ pub(super) fn recover(
         remove(disk, &[unsynced_name(directory)])?;
     }
 
-    // A compacted segment takes no appends.
+    // Append to the last segment, or to a new one. A compacted segment takes no appends.
     let open_segment = segments.pop_if(|last| last.header.compacted_upto.is_none());
     let (file, segment) = match last_file.zip(open_segment) {
         Some(last) => last,
@@ -194,6 +184,7 @@ pub(super) fn recover(
         marked => marked?,
     }
 
+    // Move the loss from its marker into the WAL, which can take records now.
     if let Some(loss) = loss {
         // The `.newest` marker of a missing segment must not outlive the loss marker.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
@@ -202,6 +193,53 @@ pub(super) fn recover(
         report.last_sequence = end.last_sequence;
     }
     Ok((segments, end, report))
+}
+
+/// The replayed facts about earlier runs that decide whether a torn write is data loss.
+struct PastRuns {
+    /// The loss that the WAL has recorded already.
+    known_loss: LostData,
+    /// `true` if the last run acknowledged writes before it fsynced them.
+    has_acked_unsynced: bool,
+}
+
+impl PastRuns {
+    #[inline]
+    fn observe(&mut self, record: &Record) {
+        match record.body {
+            RecordBody::Recovering { lost } => self.known_loss = lost,
+            RecordBody::Boot { boot } => self.has_acked_unsynced = boot.is_some(),
+            _ => {}
+        }
+    }
+
+    /// Returns `true` if a failed fsync may have dropped acknowledged writes, and the WAL records
+    /// no loss yet.
+    fn has_lost_writes(&self, files: &WalFiles, report: &WalRecovery, sync: SyncPolicy) -> bool {
+        // After a failed fsync the page cache can lose data without a reboot, so the boot id would
+        // not reveal the loss.
+        let is_dropped = files.is_unsynced && report.torn.is_some();
+        // The previous run may have used a weaker sync policy than this one.
+        let may_be_acked = self.has_acked_unsynced || sync != SyncPolicy::Always;
+        // Do not overwrite the record of a worse loss.
+        is_dropped && may_be_acked && self.known_loss == LostData::Nothing
+    }
+}
+
+/// Returns the error for a WAL that is corrupt or lacks its newest segment.
+fn corruption(
+    directory: &str,
+    damage: Option<&WalDamage>,
+    report: &WalRecovery,
+) -> Option<StorageError> {
+    match damage {
+        Some(damage) => Some(damage.error.clone()),
+        None if report.lacks_end => Some(StorageError::MissingSegment {
+            directory: directory.to_owned(),
+            after: report.last_sequence,
+        }),
+        None => None,
+    }
 }
 
 /// Creates the directory if necessary, and lists it. Fails on a foreign file or a removal marker.
@@ -230,11 +268,15 @@ fn read_end(
     // Verify again, because the page cache may have evicted these bytes since the scan.
     let mut rest = &end[..];
     while !rest.is_empty() {
-        let length = RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed));
-        let damaged =
-            |error| StorageError::damaged(&segment.name, segment.bytes - rest.len() as u32, error);
-        rest = &rest[length.map_err(damaged)?..];
+        match RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed)) {
+            Ok(length) => rest = &rest[length..],
+            Err(error) => {
+                let at = segment.bytes - rest.len() as u32;
+                return Err(StorageError::damaged(&segment.name, at, error));
+            }
+        }
     }
+
     if segment.header.has_trailer() {
         end.extend(record::trailer(segment.seed, segment.bytes));
     }

@@ -39,6 +39,7 @@ impl Wal {
             };
             unread.remove(index);
 
+            // The file must match what the WAL remembers of it.
             let found =
                 Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
             if found.header != header {
@@ -204,12 +205,11 @@ impl WalFollower {
         let Some(last) = self.read.last() else { return 0 };
         let length = length(&last.name).unwrap_or(u64::MAX);
         let bytes = length.clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
-        let found =
-            SegmentReader::open(disk, Segment { bytes, ..last.clone() }).and_then(|mut reader| {
-                reader.skip_all_but(1)?;
-                reader.next()
-            });
-        if let Ok(ScanItem::Record(_, record)) = found {
+
+        if let Ok(mut reader) = SegmentReader::open(disk, Segment { bytes, ..last.clone() })
+            && reader.skip_all_but(1).is_ok()
+            && let Ok(ScanItem::Record(_, record)) = reader.next()
+        {
             record.sequence
         } else {
             last.header.previous_last

@@ -53,39 +53,42 @@ impl Segment {
         });
         let (size, bytes) = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
 
-        let why = match (SegmentHeader::decode(&bytes), u32::try_from(size)) {
-            (Err(HeaderError::NoMagic), _) => {
+        let corrupt = |why: &str| Ok(Err(StorageError::damaged(&file, 0, why)));
+        let header = match SegmentHeader::decode(&bytes) {
+            Ok(header) => header,
+            Err(HeaderError::Damaged) => return corrupt("the header is corrupt"),
+            Err(HeaderError::Older) => return Err(StorageError::Older { file }),
+            Err(HeaderError::Newer(found)) => {
+                return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
+            }
+            Err(HeaderError::NoMagic) => {
                 let start =
                     disk.open(&file).and_then(|opened| opened.read(0, size.min(SEARCHED_BYTES)));
                 let start = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
                 if !is_overwritten_segment(&start, identity.uid, first) {
                     return Err(StorageError::Foreign { file });
                 }
-                "the header is overwritten"
-            }
-            (Err(HeaderError::Newer(found)), _) => {
-                return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
-            }
-            (Err(HeaderError::Older), _) => return Err(StorageError::Older { file }),
-            (Ok(SegmentHeader { uid: found, .. }), _) if found != identity.uid => {
-                return Err(StorageError::OtherNode { file, found, expected: identity.uid });
-            }
-            (Err(HeaderError::Damaged), _) => "the header is corrupt",
-            (Ok(header), _) if header.first_sequence != first => {
-                "the header belongs to another segment"
-            }
-            (Ok(_), Err(_)) => "the file is too long",
-            (Ok(header), Ok(bytes)) => {
-                let segment =
-                    Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
-                return if header.has_trailer() {
-                    segment.without_trailer(disk).map(Ok)
-                } else {
-                    Ok(Ok(segment))
-                };
+                return corrupt("the header is overwritten");
             }
         };
-        Ok(Err(StorageError::damaged(&file, 0, why)))
+
+        if header.uid != identity.uid {
+            return Err(StorageError::OtherNode {
+                file,
+                found: header.uid,
+                expected: identity.uid,
+            });
+        }
+        if header.first_sequence != first {
+            return corrupt("the header belongs to another segment");
+        }
+        let Ok(bytes) = u32::try_from(size) else { return corrupt("the file is too long") };
+
+        let mut segment = Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
+        if header.has_trailer() {
+            segment = segment.without_trailer(disk)?;
+        }
+        Ok(Ok(segment))
     }
 
     /// Subtracts the trailer from `bytes`, which holds the file size, or sets `lacks_trailer`.
