@@ -3,9 +3,9 @@
 //!
 //! 1. [`split`] cuts a line into statements and words.
 //! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
-//! 3. [`execute()`] runs it on a [`Backend`](kvsim_sim::api::Backend), and returns a [`Response`],
-//!    which is data. A backend that lacks what the command needs refuses it, and [`availability`]
-//!    says what to do instead.
+//! 3. [`execute()`] runs it on a [`CommandBackend`], and returns a [`Response`], which is data. A
+//!    backend that lacks what the command needs refuses it, and [`availability`] says what to do
+//!    instead.
 //! 4. [`render`] turns the response into text or JSON. After an error, [`hints`] says what to do.
 //!
 //! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers),
@@ -20,6 +20,7 @@
 //! `tests/integration/fuzzing/smoke.rs` tries arbitrary input.
 
 pub(crate) mod availability;
+mod backend;
 pub(crate) mod bulk;
 pub mod capacity_flags;
 pub(crate) mod cluster_flags;
@@ -48,6 +49,7 @@ pub mod wrap;
 pub(crate) mod zone;
 
 pub(crate) use availability::RealCluster;
+pub use backend::CommandBackend;
 pub use error::{CommandError, UsageError};
 pub use execute::execute;
 pub(crate) use execute::{admin_name, clients_ended, execute_with, repeat_dump, take_ended};

@@ -23,7 +23,7 @@ use super::files::OpenFn;
 use super::grammar::{FileFormat, FileLayout};
 use super::numbers::counted;
 use super::response::{DumpSize, LoadReport, Milestone, ProgressFn, Response};
-use super::{escape, files, paths};
+use super::{CommandBackend, escape, files, paths};
 
 /// Records between progress reports in `load`.
 const LINES_PER_REPORT: u64 = 500;
@@ -36,7 +36,7 @@ const MAX_FILL: usize = 1_000_000;
 
 /// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.
 pub(super) fn fill(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     keys: usize,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
@@ -80,7 +80,7 @@ pub(super) fn fill(
 /// Puts the records of a file. Stops at the first that cannot be put, so that "n keys" always
 /// means the first n.
 pub(super) fn load(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     path: &Path,
     open_input: OpenFn<'_>,
     layout: &FileLayout,
@@ -88,7 +88,7 @@ pub(super) fn load(
     progress: ProgressFn<'_>,
 ) -> Result<LoadReport, CommandError> {
     let name = shown_name(path);
-    let failure = |(problem, remedy): FileProblem, keys: u64| match keys {
+    let failure = |FileProblem { problem, remedy }, keys: u64| match keys {
         0 => CommandError::file(&name, &problem, "nothing was loaded", remedy),
         _ => CommandError::file(&name, &problem, &format!("only {}", keys_loaded(keys)), remedy),
     };

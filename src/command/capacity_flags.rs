@@ -132,7 +132,10 @@ impl CapacityFlags {
 impl HedgeFlag {
     /// Returns the delay before a hedged read; `None` if hedging is off.
     pub(crate) fn delay(&self) -> Option<Duration> {
-        self.value.map_or(ClusterConfig::default().hedge, |hedge| hedge.0)
+        match self.value {
+            Some(DelayOrOff(delay)) => delay,
+            None => ClusterConfig::default().hedge,
+        }
     }
 }
 
@@ -189,11 +192,12 @@ pub(super) fn delay(text: &str) -> Result<DelayOrOff, &'static str> {
     if text == "off" {
         return Ok(DelayOrOff(None));
     }
-    let delay = units::duration(text)
-        .filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
-    delay
-        .map(|delay| DelayOrOff(Some(delay)))
-        .ok_or("expected a duration from `1us` to `1h`, or `off`")
+    match units::duration(text) {
+        Some(delay) if (Duration::from_micros(1)..=MAX_DELAY).contains(&delay) => {
+            Ok(DelayOrOff(Some(delay)))
+        }
+        _ => Err("expected a duration from `1us` to `1h`, or `off`"),
+    }
 }
 
 const HEADING: &str = "Busy nodes (see `kvsim guide load`)";

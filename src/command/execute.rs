@@ -1,4 +1,4 @@
-//! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
+//! Executes commands on a [`CommandBackend`]. The results are data; nothing is printed here.
 
 use kvsim_core::types::{
     DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
@@ -8,7 +8,7 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
     KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
-    Scanned, Servers, Setting, SettingName, StoppedRequest,
+    RingReport, Scanned, Servers, Setting, SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -18,7 +18,10 @@ use super::grammar::{
 };
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
-use super::{Command, CommandError, Hints, Response, UsageError, bulk, latency, transaction, zone};
+use super::{
+    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, latency, transaction,
+    zone,
+};
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
 /// no bar.
@@ -35,7 +38,7 @@ const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
 /// rejected. Interrupted commands return [`CommandError::Stopped`]. Session commands, and commands
 /// that the backend does not support, return [`Error::Unsupported`].
 pub fn execute(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -44,30 +47,53 @@ pub fn execute(
 
 /// Like [`execute`], but opens the file that the command reads with `open_input`.
 pub(crate) fn execute_with(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: Command,
     open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    let sender = match command {
-        Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
-        Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
-        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. })
-        | Command::Bulk(_) => Some(RequestSender::ManyKeys),
-        _ => None,
-    };
-
+    // Running the command consumes it, so first take what is needed afterwards.
+    let sender = sender_of(&command);
     let current = transaction::current(backend);
-    // In a transaction, a conditional write or an increment only reads.
-    let change = match (&command, &current) {
-        (Command::Data(DataCommand::Change { change, .. }), None) => Some(change.clone()),
-        (Command::Time(TimeCommand::Explain { action, .. }), None) => action.change().cloned(),
-        _ => None,
+    let change = match current {
+        // In a transaction, a conditional write or an increment only reads.
+        Some(_) => None,
+        None => change_of(&command).cloned(),
     };
-    let refused_step = if current.is_some() { transaction::refused_name(&command) } else { None };
 
-    let result = match command {
-        _ if let Some(name) = refused_step => transaction::refuse_step(backend, name),
+    let result = dispatch(backend, command, current, open_input, progress);
+    if let Some(sender) = sender {
+        name_sender(backend, &sender);
+    }
+
+    match result {
+        Err(CommandError::Cluster { error, .. }) if error.is_interrupt() => {
+            Err(CommandError::stopped_unchanged("the command"))
+        }
+        // Hints depend on the state of the cluster, so they are added right after the failure.
+        Err(CommandError::Cluster { error, .. }) => {
+            let hints = Hints::new(backend).for_change(change.as_ref());
+            Err(CommandError::with_hints(*error, &hints))
+        }
+        other => other,
+    }
+}
+
+/// Runs a command, as a step of the `current` transaction if there is one.
+fn dispatch(
+    backend: &mut impl CommandBackend,
+    command: Command,
+    current: Option<String>,
+    open_input: OpenFn<'_>,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    if current.is_some()
+        && let Some(name) = transaction::refused_name(&command)
+    {
+        return transaction::refuse_step(backend, name);
+    }
+
+    match command {
         Command::Data(command) => match current {
             Some(name) => transaction::take_step(backend, name, command),
             None => access_keys(backend, command).map_err(CommandError::from),
@@ -77,43 +103,48 @@ pub(crate) fn execute_with(
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
         Command::Fault(command) => change_fault(backend, command, open_input),
-        Command::Time(command) => match Cluster::downcast(backend) {
+        Command::Time(command) => match backend.simulator() {
             Some(cluster) => simulate(cluster, command, progress),
-            None => pass_real_time(
-                backend.servers().map_err(|_| unsupported("virtual time"))?,
-                command,
-                progress,
-            ),
+            None => {
+                let servers = backend.servers().map_err(|_| unsupported("virtual time"))?;
+                pass_real_time(servers, command, progress)
+            }
         },
         Command::Session(_) => Err(unsupported("a command of the session").into()),
-    };
-    name_sender(backend, sender);
+    }
+}
 
-    // Hints depend on the state of the cluster, so they are added right after the failure.
-    result.map_err(|error| match error {
-        CommandError::Cluster { error, .. } if error.is_interrupt() => {
-            CommandError::stopped_unchanged("the command")
-        }
-        CommandError::Cluster { error, .. } => {
-            CommandError::with_hints(*error, &Hints::new(backend).for_change(change.as_ref()))
-        }
-        other => other,
-    })
+/// Returns the sender of the command's requests, if their replies do not render in the usual way.
+fn sender_of(command: &Command) -> Option<RequestSender> {
+    match command {
+        Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
+        Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
+        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. })
+        | Command::Bulk(_) => Some(RequestSender::ManyKeys),
+        _ => None,
+    }
+}
+
+/// Returns the conditional write or the increment that the command sends.
+fn change_of(command: &Command) -> Option<&KeyChange> {
+    match command {
+        Command::Data(DataCommand::Change { change, .. }) => Some(change),
+        Command::Time(TimeCommand::Explain { action, .. }) => action.change(),
+        _ => None,
+    }
 }
 
 /// Sends the reads of a `dump` again, and writes no file.
-pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) {
+pub(crate) fn repeat_dump(backend: &mut impl CommandBackend, options: &RequestOptions) {
     bulk::read_all(backend, options);
-    name_sender(backend, Some(RequestSender::ManyKeys));
+    name_sender(backend, &RequestSender::ManyKeys);
 }
 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies
 /// render correctly.
-fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
-    if let Some(sender) = sender
-        && let Some(cluster) = Cluster::downcast(backend)
-    {
-        cluster.session().set_sender_of_left_requests(&sender);
+fn name_sender(backend: &mut impl CommandBackend, sender: &RequestSender) {
+    if let Some(cluster) = backend.simulator() {
+        cluster.session().set_sender_of_left_requests(sender);
     }
 }
 
@@ -124,6 +155,8 @@ pub(crate) fn take_ended(
 ) -> Option<(&'static str, Result<Response, CommandError>)> {
     let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
         cluster.session().take_ended_request()?;
+
+    // A commit must also update the session's transactions.
     if let KeyAction::Transaction(sent) = &action
         && let Some(RequestSender::Commit(name)) = &sender
     {
@@ -149,7 +182,9 @@ pub(crate) fn take_ended(
         }
         written => {
             let report = written.into_written();
-            match report.value.as_ref().or(action.value()).cloned() {
+            // Only a change reports its value. A put has it in the request, and a delete has none.
+            let value = report.value.as_ref().or(action.value()).cloned();
+            match value {
                 Some(value) => Response::Put(PutResponse { value, report, ttl }),
                 None => Response::Deleted(report),
             }
@@ -161,7 +196,7 @@ pub(crate) fn take_ended(
     Some((name, Ok(response)))
 }
 
-fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {
+fn access_keys(backend: &mut impl CommandBackend, command: DataCommand) -> Result<Response, Error> {
     Ok(match command {
         DataCommand::Get { key, quiet, options } => {
             Response::Get { read: get(backend, &key, &options)?, quiet }
@@ -183,7 +218,7 @@ fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Respo
 }
 
 fn access_in_bulk(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: BulkCommand,
     open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
@@ -209,7 +244,7 @@ fn access_in_bulk(
 }
 
 fn operate(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: OperatorCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -236,11 +271,11 @@ fn operate(
         }
         OperatorCommand::PlanAddNode { id, weight, zone } => {
             check_weight(backend, weight)?;
-            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
+            let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
             Ok(Response::Planned(cluster.inspect().plan_add_node(&id, weight, zone.as_ref())?))
         }
         OperatorCommand::PlanRemoveNode { ids } => {
-            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
+            let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
             Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&ids)?))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
@@ -271,20 +306,21 @@ fn administer(
     result.map(Response::Admin).map_err(|error| interrupted(backend, name, error))
 }
 
-fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Response, Error> {
+fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result<Response, Error> {
     let has_ring = backend.inspection().is_ok();
     Ok(match command {
         // Only the servers have addresses, which other programs need.
         InspectCommand::Nodes if let Ok(servers) = backend.servers() => {
             Response::Store(StoreResponse::Nodes(servers.servers_report()))
         }
+        // A store without a ring answers from its servers.
         InspectCommand::Show | InspectCommand::Stats if !has_ring => {
             Response::Store(StoreResponse::Stats(backend.servers()?.servers_report()))
         }
-        InspectCommand::Where { key, .. } if !has_ring => Response::Store(StoreResponse::Where {
-            replicas: backend.servers()?.replicas(&key)?,
-            key,
-        }),
+        InspectCommand::Where { key, .. } if !has_ring => {
+            let replicas = backend.servers()?.replicas(&key)?;
+            Response::Store(StoreResponse::Where { key, replicas })
+        }
         InspectCommand::Leader if !has_ring => {
             Response::Store(StoreResponse::Leader(backend.servers()?.leader()?))
         }
@@ -295,18 +331,21 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         InspectCommand::KeysOn { node } => {
             Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
         }
-        InspectCommand::Nodes => Response::Nodes {
-            nodes: backend.inspection()?.status_reports()?,
-            change: Cluster::downcast(backend)
-                .and_then(|cluster| cluster.inspect().change_under_way()),
-        },
+        InspectCommand::Nodes => {
+            let nodes = backend.inspection()?.status_reports()?;
+            let change = match backend.simulator() {
+                Some(cluster) => cluster.inspect().change_under_way(),
+                None => None,
+            };
+            Response::Nodes { nodes, change }
+        }
         InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
         InspectCommand::ShowNamed { name, is_key, verbose } => {
             show_named(backend.inspection()?, name, is_key, verbose)?
         }
         InspectCommand::Stats => Response::Stats(backend.inspection()?.stats_report()?),
         InspectCommand::Balance(options) => {
-            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("balance"))?;
+            let cluster = backend.simulator().ok_or_else(|| unsupported("balance"))?;
             Response::Balance(cluster.inspect().balance(&options)?)
         }
         InspectCommand::Ring { key, tokens, verbose } => {
@@ -328,6 +367,7 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
     })
 }
 
+/// Runs a command of time on a real store, which can only wait.
 fn pass_real_time(
     store: &mut dyn Servers,
     command: TimeCommand,
@@ -350,7 +390,8 @@ fn pass_real_time(
             preload: None,
         },
         TimeCommand::StopClients => {
-            clients_ended(store.stop_clients().ok_or(UsageError::NoClients)?, &Hints::PROMPT)
+            let report = store.stop_clients().ok_or(UsageError::NoClients)?;
+            clients_ended(report, &Hints::PROMPT)
         }
         // For real stores, the session handles `check` itself.
         TimeCommand::Check { .. }
@@ -366,6 +407,7 @@ fn pass_real_time(
     })
 }
 
+/// Runs a command that needs virtual time, or the state of the simulator.
 fn simulate(
     cluster: &mut Cluster,
     command: TimeCommand,
@@ -377,7 +419,10 @@ fn simulate(
         TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
         // The session rewinds by replay, so `time` is past only if a replay on a different ring ran
         // slower.
-        TimeCommand::GoTo { time } => advance(cluster, time.max(now).since(now), progress)?,
+        TimeCommand::GoTo { time } => {
+            let target = time.max(now);
+            advance(cluster, target.since(now), progress)?
+        }
         TimeCommand::Step { count } => {
             let events = cluster.step_events(count);
             Response::Stepped {
@@ -410,14 +455,12 @@ fn simulate(
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
             let hints = Hints::new(cluster).for_change(action.change());
-            Response::Explained {
-                failure: explanation.answer.as_ref().err().map(|error| hints.diagnose(error)),
-                operation,
-                key,
-                put: action.value().map(|value| value.to_vec()),
-                explanation,
-                verbose,
-            }
+            let failure = match &explanation.answer {
+                Ok(_) => None,
+                Err(error) => Some(hints.diagnose(error)),
+            };
+            let put = action.value().map(|value| value.to_vec());
+            Response::Explained { operation, key, put, explanation, failure, verbose }
         }
     })
 }
@@ -474,31 +517,28 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
 
 /// Turns a fault on or off.
 fn change_fault(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: FaultCommand,
     open_input: OpenFn<'_>,
 ) -> Result<Response, CommandError> {
     // Check for fault support before opening a latency file.
     backend.faults()?;
+
     let fault = match command {
         FaultCommand::Heal { scope } => {
             return Ok(Response::Healed(backend.faults()?.heal_faults(scope)));
         }
         FaultCommand::Resume { id } => return Ok(resume(backend, id)?),
-        FaultCommand::Kill { id, at, power_loss } => {
-            return Ok(match zone::named_by(&id) {
-                Some(zone) => zone::kill(backend, zone, |it, node| kill(it, node, at, power_loss))?,
-                None => kill(backend, id, at, power_loss)?,
-            });
+        FaultCommand::Kill { id, at, power_loss } if let Some(zone) = zone::named_by(&id) => {
+            let kill_node = |backend: &mut _, node| kill(backend, node, at, power_loss);
+            return Ok(zone::kill(backend, zone, kill_node)?);
         }
+        FaultCommand::Kill { id, at, power_loss } => return Ok(kill(backend, id, at, power_loss)?),
+
+        // The other faults are all injected in the same way.
         FaultCommand::Pause { id } => Fault::Pause { node: id },
         FaultCommand::Partition { sides, is_one_way } => {
-            let sides = sides.into_iter().map(|side| zone::expand(backend, side));
-            let sides = sides.collect::<Result<Vec<_>, _>>()?;
-            if let [side] = &sides[..] {
-                check_other_side(backend, side)?;
-            }
-            Fault::Partition { sides, is_one_way }
+            Fault::Partition { sides: nodes_of_sides(backend, sides)?, is_one_way }
         }
         FaultCommand::Drop { percent } => Fault::Drop { percent },
         FaultCommand::Duplicate { percent } => Fault::Duplicate { percent },
@@ -516,6 +556,7 @@ fn change_fault(
 
 fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
     let report = backend.faults()?.resume_node(&node)?;
+    // Only the simulator counts the messages that waited for the node.
     Ok(match report.waited {
         Some(_) => Response::Faulted(report),
         None => Response::Store(StoreResponse::Resumed(node)),
@@ -524,7 +565,7 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
 
 /// Kills a node now, or `at` a stage of the next ring change.
 fn kill(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     node: String,
     at: Option<KillStage>,
     power_loss: bool,
@@ -535,7 +576,7 @@ fn kill(
     }
 
     // The requests that the node coordinates are orphaned. Only the simulator knows them.
-    let mut orphans = match Cluster::downcast(backend) {
+    let mut orphans = match backend.simulator() {
         Some(cluster) => cluster.inspect().requests_in_flight(),
         None => Vec::new(),
     };
@@ -546,14 +587,28 @@ fn kill(
 
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
-        return Ok(Response::PowerLost {
-            report,
-            orphans,
-            now: virtual_time(backend).unwrap_or_default(),
-        });
+        Ok(Response::PowerLost { report, orphans, now: virtual_time(backend) })
+    } else {
+        backend.faults()?.kill_node(&node)?;
+        Ok(Response::Killed { node, orphans, now: virtual_time(backend) })
     }
-    backend.faults()?.kill_node(&node)?;
-    Ok(Response::Killed { node, orphans, now: virtual_time(backend).unwrap_or_default() })
+}
+
+/// Returns the nodes on each side of a partition, whose `sides` may name zones.
+fn nodes_of_sides(
+    backend: &mut impl CommandBackend,
+    sides: Vec<Vec<String>>,
+) -> Result<Vec<Vec<String>>, CommandError> {
+    let mut expanded = Vec::new();
+    for side in sides {
+        expanded.push(zone::expand(backend, side)?);
+    }
+
+    // A single side is cut off from all other nodes, so there must be some.
+    if let [side] = &expanded[..] {
+        check_other_side(backend, side)?;
+    }
+    Ok(expanded)
 }
 
 /// Returns E401 if all nodes are on the same `side` of a partition.
@@ -609,32 +664,39 @@ fn show_named(
     verbose: bool,
 ) -> Result<Response, Error> {
     let ring = cluster.ring_report();
-    let node =
-        if is_key { None } else { ring.owners.iter().find(|owner| owner.id.as_bytes() == name) };
-    let Some(node) = node else {
-        let copies = cluster.replica_copies(&name)?;
-        return Ok(Response::KeyCopies { copies, key: name, verbose });
-    };
+    if !is_key && let Some(node) = ring.owners.iter().find(|owner| owner.id.as_bytes() == name) {
+        let keys = cluster.keys_on(&node.id)?;
+        let (primaries, others) =
+            keys.into_iter().partition(|key| is_primary(&ring, &node.id, key));
+        return Ok(Response::NodeKeys { node: node.id.clone(), primaries, others });
+    }
 
-    let is_primary = |key: &Vec<u8>| {
-        Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id))
-    };
-    let (primaries, others) = cluster.keys_on(&node.id)?.into_iter().partition(is_primary);
-    Ok(Response::NodeKeys { node: node.id.clone(), primaries, others })
+    let copies = cluster.replica_copies(&name)?;
+    Ok(Response::KeyCopies { copies, key: name, verbose })
 }
 
-fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
-    Cluster::downcast(backend).map(|cluster| cluster.now())
+/// Returns true if `node` is the first replica of `key`.
+fn is_primary(ring: &RingReport, node: &str, key: &[u8]) -> bool {
+    let Ok(key) = Key::new(key) else { return false };
+    ring.replicas(&key).first().is_some_and(|first| first == node)
+}
+
+/// Returns the virtual time, which is always zero on a real store.
+fn virtual_time(backend: &mut impl CommandBackend) -> Time {
+    match backend.simulator() {
+        Some(cluster) => cluster.now(),
+        None => Time::default(),
+    }
 }
 
 /// Returns the TTL to show with a write. Only the simulator reports one.
-fn reported_ttl(backend: &mut impl Backend, options: &RequestOptions) -> Option<Duration> {
-    if Cluster::downcast(backend).is_some() { options.ttl.map(Into::into) } else { None }
+fn reported_ttl(backend: &mut impl CommandBackend, options: &RequestOptions) -> Option<Duration> {
+    if backend.simulator().is_some() { options.ttl.map(Into::into) } else { None }
 }
 
 /// Executes a conditional write or an increment.
 fn change_key(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     key: &[u8],
     change: &KeyChange,
     options: &RequestOptions,
@@ -651,7 +713,7 @@ fn change_key(
 
 /// Reads keys one after the other. An invalid key is refused before any is sent.
 fn get_many(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     keys: Vec<Vec<u8>>,
     options: &RequestOptions,
 ) -> Result<Response, Error> {
@@ -670,7 +732,7 @@ fn get_many(
 
 /// Writes pairs one after the other. A pair outside the limits is refused before any is sent.
 fn put_many(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     pairs: Vec<(Vec<u8>, Vec<u8>)>,
     options: &RequestOptions,
 ) -> Result<Response, Error> {
@@ -706,6 +768,7 @@ fn explain(
     cluster.records().explain_request(id, key, started, reply)
 }
 
+/// Advances virtual time, and reports what the nodes did meanwhile.
 fn advance(
     cluster: &mut Cluster,
     duration: Duration,
@@ -723,17 +786,15 @@ fn advance(
 
     let activity = cluster.session().take_activity();
     let now = cluster.now();
+    // Time stops short only after an interrupt.
     if now < start + duration {
         let holds = format!(" at {}", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
+
     let in_flight = cluster.inspect().requests_in_flight();
-    Ok(Response::Advanced {
-        activity,
-        now,
-        in_flight,
-        change: cluster.inspect().change_under_way(),
-    })
+    let change = cluster.inspect().change_under_way();
+    Ok(Response::Advanced { activity, now, in_flight, change })
 }
 
 fn check_invariants(
@@ -764,7 +825,7 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
 }
 
 fn put_one(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     key: &[u8],
     value: Value,
     options: &RequestOptions,
@@ -774,8 +835,8 @@ fn put_one(
 }
 
 /// Refuses a weight that gives a node no token, or too many.
-fn check_weight(backend: &mut impl Backend, weight: f64) -> Result<(), CommandError> {
-    let vnodes = match Cluster::downcast(backend) {
+fn check_weight(backend: &mut impl CommandBackend, weight: f64) -> Result<(), CommandError> {
+    let vnodes = match backend.simulator() {
         Some(cluster) => cluster.config().vnodes,
         None => DEFAULT_VNODES,
     };

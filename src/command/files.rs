@@ -40,9 +40,13 @@ impl FileAccess {
             return FileAccess::Any;
         }
         // Ignore symlinks such as /dev/stdin, whose parent is not the script's directory.
-        let file =
-            path.filter(|path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
-        FileAccess::Confined { script_dir: file.and_then(|file| parent(file).canonicalize().ok()) }
+        let script_dir = match path {
+            Some(path) if path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()) => {
+                parent(path).canonicalize().ok()
+            }
+            _ => None,
+        };
+        FileAccess::Confined { script_dir }
     }
 
     /// Checks every file that a command names.
@@ -60,15 +64,15 @@ impl FileAccess {
                 }
                 (true, _) => Ok(()),
             };
+            let Err(rule) = checked else { continue };
+
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
-            let remedy = |rule| match rule {
+            let remedy = match rule {
                 ONLY_NEW_FILES if parsed.spec.name == "save" => EXISTING_SAVE_HINT,
                 ONLY_NEW_FILES => EXISTING_FILE_HINT,
                 _ => TRUST_HINT,
             };
-            checked.map_err(|rule| {
-                CommandError::file(&name, rule, "the command was not run", remedy(rule))
-            })?;
+            return Err(CommandError::file(&name, rule, "the command was not run", remedy));
         }
         Ok(())
     }

@@ -261,37 +261,39 @@ impl ArgKind {
             Self::Latency => paths::named_by(typed).into_iter().collect(),
             Self::Node
             | Self::NewNode
+            | Self::NodeOrKey
             | Self::Zone
             | Self::Key
             | Self::Value
-            | Self::Command
-            | Self::Operation => vec![],
-            Self::Duration
+            | Self::Duration
             | Self::Lifetime
             | Self::Count
+            | Self::Clients
+            | Self::Setting
+            | Self::Integer
+            | Self::Version
             | Self::Weight
             | Self::Level
-            | Self::Mix => vec![],
-            Self::RingChange
+            | Self::FileFormat
+            | Self::Mix
+            | Self::Size
+            | Self::Exponent
+            | Self::Workload
+            | Self::RingChange
+            | Self::Operation
+            | Self::Transaction
+            | Self::Command
             | Self::Switch
+            | Self::Failover
             | Self::Sides
             | Self::Scope
             | Self::Percent
-            | Self::Factor => vec![],
-            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => {
-                vec![]
-            }
-            Self::Failover
-            | Self::Integer
-            | Self::Version
-            | Self::Transaction
-            | Self::VnodeCounts => vec![],
-            Self::Size
-            | Self::Exponent
-            | Self::Workload
-            | Self::Clients
-            | Self::Setting
-            | Self::FileFormat => vec![],
+            | Self::Factor
+            | Self::Offset
+            | Self::DiskState
+            | Self::Stage
+            | Self::VnodeCounts
+            | Self::EventKind => vec![],
         }
     }
 }

@@ -15,8 +15,9 @@ use std::slice;
 use kvsim_core::node::{NodeOutage, RestoreWait};
 use kvsim_core::types::prose::{first_names, is_or_are, list};
 use kvsim_core::types::{KeyChange, LimitError};
-use kvsim_sim::Cluster;
-use kvsim_sim::api::{Backend, Diagnostic, Error, LostMajority, Obstacles, StorageError};
+use kvsim_sim::api::{Diagnostic, Error, LostMajority, Obstacles, StorageError};
+
+use super::CommandBackend;
 
 /// The circumstances of an error.
 #[derive(Debug)]
@@ -46,8 +47,8 @@ impl<'a> Hints<'a> {
     pub(crate) const NODE: Hints<'a> = Hints { target: Target::Node, change: None };
 
     /// Returns the hints for `backend` in its present state.
-    pub(crate) fn new(backend: &mut impl Backend) -> Hints<'a> {
-        let target = if let Some(cluster) = Cluster::downcast(backend) {
+    pub(crate) fn new(backend: &mut impl CommandBackend) -> Hints<'a> {
+        let target = if let Some(cluster) = backend.simulator() {
             Target::Simulator(cluster.inspect().obstacles())
         } else if backend.faults().is_ok() {
             Target::Prompt

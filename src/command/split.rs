@@ -139,22 +139,27 @@ impl<'a> Statements<'a> {
                 }
             }
         }
-        Ok((!words.is_empty()).then_some(Statement { words, commented }))
+
+        if words.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Statement { words, commented }))
     }
 
     fn word(&mut self) -> Result<Word, UsageError> {
-        let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
-        let ends_plain_part = |rest: &[u8]| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]);
-        let mut bytes = self.take_until(ends_plain_part).to_vec();
+        // Read up to the first quote of either kind.
+        let mut bytes =
+            self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
+        // An apostrophe opens a quote only at the start of a word, or of a flag's value.
         let opens_quote = bytes.is_empty() || (bytes.starts_with(b"--") && bytes.ends_with(b"="));
         if !opens_quote {
-            let ends_text = |rest: &[u8]| ends_word(rest) || rest.starts_with(b"\"");
-            bytes.extend(self.take_until(ends_text));
+            bytes.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
         }
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else {
             return Ok(Word { bytes, quoted: false });
         };
 
+        // The rest of the word is quoted, and only double quotes have escapes.
         let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
         let (text, rest) = if *quote == b'"' {
             let (text, rest) = escape::unquote(*quote, inner).ok_or_else(unclosed)?;
@@ -176,14 +181,34 @@ impl<'a> Statements<'a> {
 
     /// Takes bytes until `is_end` is true for the remaining ones, or none remain.
     fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
-        // Fast path: skip chunks with no delimiter. The branch-free `fold` can be vectorised.
-        let is_plain = |byte: &u8| (b'('..=b'~').contains(byte) & (*byte != b';');
-        let are_plain = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
-        let skipped: usize = self.rest.chunks(32).take_while(are_plain).map(<[u8]>::len).sum();
-        let ends_at = |at: &usize| !is_plain(&self.rest[*at]) && is_end(&self.rest[*at..]);
-        let end = (skipped..self.rest.len()).find(ends_at).unwrap_or(self.rest.len());
-        self.rest.split_off(..end).unwrap_or_default()
+        // Fast path: skip chunks with no delimiter.
+        let plain_chunks = self.rest.chunks(32).take_while(|chunk| are_plain(chunk));
+        let mut end: usize = plain_chunks.map(<[u8]>::len).sum();
+
+        while end < self.rest.len() && (is_plain(self.rest[end]) || !is_end(&self.rest[end..])) {
+            end += 1;
+        }
+        let (taken, rest) = self.rest.split_at(end);
+        self.rest = rest;
+        taken
     }
+}
+
+/// Returns true if `byte` is certain not to end a word or a comment, or to open a quote.
+#[inline]
+fn is_plain(byte: u8) -> bool {
+    (b'('..=b'~').contains(&byte) & (byte != b';')
+}
+
+/// Returns true if all bytes are plain. Unlike `all`, the branch-free `fold` can be vectorised.
+#[inline]
+fn are_plain(chunk: &[u8]) -> bool {
+    chunk.iter().fold(true, |all, byte| all & is_plain(*byte))
+}
+
+/// Returns true if a word ends in front of `rest`.
+fn ends_word(rest: &[u8]) -> bool {
+    rest.is_empty() || separator_length(rest) > 0
 }
 
 /// Rejects unknown escapes. Redis drops the backslash instead, which corrupts `"C:\data"`.

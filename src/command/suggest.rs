@@ -48,18 +48,25 @@ const SYNONYMS: &[(&str, &[&str])] = &[
 pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
     let (_, names, template) =
         REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
-    let fill_in =
-        |word: &str| match names.iter().zip(arguments).find(|(name, _)| word.contains(**name)) {
-            Some((_, number))
-                if word == "-N"
-                    && let Some(positive) = number.strip_prefix('-') =>
-            {
-                positive.to_owned()
-            }
-            Some((name, argument)) => word.replace(name, argument),
-            None => word.to_owned(),
-        };
-    Some(template.split(' ').map(fill_in).collect::<Vec<_>>().join(" "))
+    let words: Vec<_> = template.split(' ').map(|word| fill_in(word, names, arguments)).collect();
+    Some(words.join(" "))
+}
+
+/// Replaces the placeholder in a `word` of a template with the argument of that name.
+fn fill_in(word: &str, names: &[&str], arguments: &[String]) -> String {
+    for (name, argument) in names.iter().zip(arguments) {
+        if !word.contains(name) {
+            continue;
+        }
+        // Two minus signs cancel: `decrby a -5` is `incr a 5`.
+        if word == "-N"
+            && let Some(positive) = argument.strip_prefix('-')
+        {
+            return positive.to_owned();
+        }
+        return word.replace(name, argument);
+    }
+    word.to_owned()
 }
 
 /// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the

@@ -27,11 +27,11 @@ use kvsim_sim::api::{
 use super::availability::WITHOUT_TRANSACTIONS;
 use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
-use super::{Command, CommandError, Hints, Response, UsageError, escape};
+use super::{Command, CommandBackend, CommandError, Hints, Response, UsageError, escape};
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     command: TransactionCommand,
 ) -> Result<Response, CommandError> {
     let runs_transactions = backend.runs_transactions();
@@ -56,7 +56,7 @@ pub(super) fn control(
     let response = match command {
         TransactionCommand::Begin { name } => {
             let Some(name) = open.begin(name.clone()) else {
-                let name = name.unwrap_or_default();
+                let name = name.expect("a generated name is never taken");
                 return Err(UsageError::TransactionExists { name }.into());
             };
             TransactionResponse::Begun { name }
@@ -78,7 +78,7 @@ pub(super) fn control(
             return commit(backend, sent, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
-            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("virtual time"))?;
+            let cluster = backend.simulator().ok_or_else(|| unsupported("virtual time"))?;
             let sent = end_for_commit(cluster, name)?;
             return explain(cluster, sent, &options, verbose);
         }
@@ -161,7 +161,7 @@ struct Commit {
 }
 
 fn commit(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     sent: Commit,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
@@ -174,7 +174,7 @@ fn commit(
 
 /// Returns the response to a commit that `goto` had left in flight.
 pub(super) fn conclude_stopped(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     name: String,
     transaction: Transaction,
     reply: Result<OpReport, Error>,
@@ -184,7 +184,7 @@ pub(super) fn conclude_stopped(
 }
 
 fn conclude(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     sent: Commit,
     reply: Result<OpReport, Error>,
 ) -> Result<Response, CommandError> {
@@ -230,12 +230,12 @@ fn explain(
 
 impl Commit {
     /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
-    fn on_error(&self, backend: &mut impl Backend, error: &Error) -> CommandError {
+    fn on_error(&self, backend: &mut impl CommandBackend, error: &Error) -> CommandError {
         let name = &self.name;
 
         // An interrupted commit stays in flight, and is reported when it ends.
         if error.is_interrupt()
-            && let Some(cluster) = Cluster::downcast(backend)
+            && let Some(cluster) = backend.simulator()
         {
             cluster.session().set_sender_of_left_requests(&RequestSender::Commit(name.clone()));
             if let Ok(open) = backend.open_transactions() {

@@ -38,7 +38,10 @@ pub fn duration(text: &str) -> Option<Duration> {
         _ => return None,
     };
     let total = decimal_times(number, micros)?;
-    (total <= MAX_DURATION.as_micros()).then_some(Duration::from_micros(total))
+    if total > MAX_DURATION.as_micros() {
+        return None;
+    }
+    Some(Duration::from_micros(total))
 }
 
 /// Parses a point in virtual time, which is typed as the [`duration`] since the start.
@@ -61,13 +64,21 @@ pub(crate) fn count(text: &str) -> Option<u64> {
 /// Parses `100`, `64KiB` (powers of 1,024) or `5KB` (powers of 1,000) as bytes, ignoring case.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text);
-    let unit = if unit.is_empty() { "b" } else { unit };
-    let power = |names: [&str; 6]| names.iter().position(|name| name.eq_ignore_ascii_case(unit));
-    let binary =
-        power(["B", "KiB", "MiB", "GiB", "TiB", "PiB"]).map(|power| 1_024_u64.pow(power as u32));
-    let decimal =
-        power(["B", "KB", "MB", "GB", "TB", "PB"]).map(|power| 1_000_u64.pow(power as u32));
-    decimal_times(number, binary.or(decimal)?)
+    let factor = match unit.to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kib" => 1 << 10,
+        "mib" => 1 << 20,
+        "gib" => 1 << 30,
+        "tib" => 1 << 40,
+        "pib" => 1 << 50,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "tb" => 1_000_000_000_000,
+        "pb" => 1_000_000_000_000_000,
+        _ => return None,
+    };
+    decimal_times(number, factor)
 }
 
 /// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means
@@ -82,10 +93,12 @@ pub(crate) fn bandwidth(text: &str) -> Option<u64> {
 /// Parses `90/10` as the share of the first number in the sum: 0.9.
 pub fn mix(text: &str) -> Option<f64> {
     let (first, second) = text.split_once('/')?;
-    let part = |text| u32::try_from(whole_number(text)?).ok().map(f64::from);
-    let first = part(first)?;
-    let both = first + part(second)?;
-    (both > 0.0).then(|| first / both)
+    let first = u32::try_from(whole_number(first)?).ok()?;
+    let second = u32::try_from(whole_number(second)?).ok()?;
+    if first == 0 && second == 0 {
+        return None;
+    }
+    Some(f64::from(first) / (f64::from(first) + f64::from(second)))
 }
 
 /// Parses digits without a sign or a unit. `1,000` is accepted too, because kvsim prints numbers
@@ -113,7 +126,10 @@ pub(crate) fn vnode_counts(text: &str) -> Option<Vec<u16>> {
     }
     counts.sort_unstable();
     counts.dedup();
-    (counts.len() <= MAX_VNODE_COUNTS).then_some(counts)
+    if counts.len() > MAX_VNODE_COUNTS {
+        return None;
+    }
+    Some(counts)
 }
 
 /// Parses the weight of a node: above 0, and at most 4,096.
@@ -149,15 +165,21 @@ pub fn offset(text: &str) -> Option<i64> {
 /// form.
 pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     let is_one_way = !text.contains('|') && text.contains("->");
-    let sides = text.split(if is_one_way { "->" } else { "|" });
-    let names = |side: &str| -> Vec<String> {
-        side.split(',').map(|name| name.trim().to_owned()).collect()
-    };
-    let sides: Vec<Vec<String>> = sides.map(names).collect();
+    let separator = if is_one_way { "->" } else { "|" };
 
-    let is_name = |name: &String| !name.is_empty() && !name.contains(char::is_whitespace);
-    let is_whole = sides.iter().flatten().all(is_name) && (sides.len() == 2 || !is_one_way);
-    is_whole.then_some((sides, is_one_way))
+    let mut sides = Vec::new();
+    for side in text.split(separator) {
+        let names: Vec<String> = side.split(',').map(|name| name.trim().to_owned()).collect();
+        if names.iter().any(|name| name.is_empty() || name.contains(char::is_whitespace)) {
+            return None;
+        }
+        sides.push(names);
+    }
+
+    if is_one_way && sides.len() != 2 {
+        return None;
+    }
+    Some((sides, is_one_way))
 }
 
 /// Parses a number without a sign or an exponent.

@@ -3,10 +3,10 @@
 use std::mem;
 
 use kvsim_sim::Cluster;
-use kvsim_sim::api::{AdminResult, Backend, Error, NodeState};
+use kvsim_sim::api::{AdminResult, Error, NodeState};
 
 use super::response::{Milestone, NodeResult, ProgressFn};
-use super::{Hints, Response};
+use super::{CommandBackend, Hints, Response};
 
 /// Returns the zone that `word` names, if it has the form `zone:Z`. No node's name has a colon.
 pub(crate) fn named_by(word: &str) -> Option<String> {
@@ -19,7 +19,10 @@ pub(crate) fn unsupported() -> Error {
 }
 
 /// Replaces each zone among `names` with its nodes.
-pub(super) fn expand(backend: &mut impl Backend, names: Vec<String>) -> Result<Vec<String>, Error> {
+pub(super) fn expand(
+    backend: &mut impl CommandBackend,
+    names: Vec<String>,
+) -> Result<Vec<String>, Error> {
     let mut nodes = Vec::new();
     for name in names {
         match named_by(&name) {
@@ -31,7 +34,7 @@ pub(super) fn expand(backend: &mut impl Backend, names: Vec<String>) -> Result<V
 }
 
 /// Calls `kill_node` for each running node of a zone.
-pub(super) fn kill<B: Backend>(
+pub(super) fn kill<B: CommandBackend>(
     backend: &mut B,
     zone: String,
     kill_node: impl Fn(&mut B, String) -> Result<Response, Error>,
@@ -52,7 +55,7 @@ pub(super) fn kill<B: Backend>(
 
 /// Restarts the nodes of a zone that are down, or whose WAL has failed.
 pub(super) fn restart(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     zone: String,
     progress: ProgressFn<'_>,
 ) -> Result<Response, Error> {
@@ -77,7 +80,7 @@ pub(super) fn restart(
 
 /// Returns the nodes of a zone whose state `is_wanted`.
 fn select(
-    backend: &mut impl Backend,
+    backend: &mut impl CommandBackend,
     zone: &str,
     is_wanted: impl Fn(NodeState) -> bool,
 ) -> Result<Vec<String>, Error> {
@@ -85,6 +88,6 @@ fn select(
     Ok(nodes.into_iter().filter(|(_, state)| is_wanted(*state)).map(|(node, _)| node).collect())
 }
 
-fn simulator(backend: &mut impl Backend) -> Result<&mut Cluster, Error> {
-    Cluster::downcast(backend).ok_or_else(unsupported)
+fn simulator(backend: &mut impl CommandBackend) -> Result<&mut Cluster, Error> {
+    backend.simulator().ok_or_else(unsupported)
 }

@@ -17,8 +17,10 @@ use super::{check_range, verdict};
 use crate::command::Hints;
 use crate::command::grammar::{BulkCommand, OperatorCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
-use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
+use crate::command::{self, Command, CommandBackend, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
+
+impl CommandBackend for EngineCluster {}
 
 /// Executes a command.
 pub(super) fn run(

@@ -10,9 +10,9 @@ use kvsim::Cluster;
 use kvsim::command::render::TextStyle;
 use kvsim::command::render::text::render as render_text;
 use kvsim::command::split::statements;
-use kvsim::command::{CommandError, execute, parse};
+use kvsim::command::{CommandBackend, CommandError, execute, parse};
 use kvsim::simulator::{ErrorCode, RequestOptions};
-use kvsim_sim::api::{Backend, KeyAction, KeyRequest};
+use kvsim_sim::api::{KeyAction, KeyRequest};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 #[test]
@@ -27,6 +27,7 @@ fn simulated_cluster_conforms() {
     let (mut cluster, _) =
         Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     assert_serves_keys(&mut cluster);
+
     let all = [
         "consistency",
         "repair",
@@ -39,6 +40,7 @@ fn simulated_cluster_conforms() {
         "simulator",
         "changes",
     ];
+
     assert_offers(&mut cluster, &all);
     assert_knows_versions(&mut cluster);
     assert_changes_keys(&mut cluster);
@@ -75,7 +77,7 @@ fn live_nodes_conform() {
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and
 /// times.
-fn assert_serves_keys(backend: &mut impl Backend) {
+fn assert_serves_keys(backend: &mut impl CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let dump = format!("dump '{}'", file.display());
@@ -118,7 +120,7 @@ fn assert_serves_keys(backend: &mut impl Backend) {
 }
 
 /// Runs conditional writes and increments, and looks for a part of each answer or error.
-fn assert_changes_keys(backend: &mut impl Backend) {
+fn assert_changes_keys(backend: &mut impl CommandBackend) {
     let answer =
         |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
     let script = [
@@ -148,7 +150,7 @@ fn assert_changes_keys(backend: &mut impl Backend) {
 }
 
 /// Writes on the condition of a version, which a refusal has named.
-fn assert_knows_versions(backend: &mut impl Backend) {
+fn assert_knows_versions(backend: &mut impl CommandBackend) {
     let answer =
         |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
     run(backend, "put n 1").unwrap();
@@ -162,7 +164,7 @@ fn assert_knows_versions(backend: &mut impl Backend) {
 }
 
 /// Interleaves two transactions, and looks for a part of each answer or error.
-fn assert_runs_transactions(backend: &mut impl Backend) {
+fn assert_runs_transactions(backend: &mut impl CommandBackend) {
     let script = [
         ("mput ann 100 bob 100", ""),
         ("begin late", ""),
@@ -184,7 +186,7 @@ fn assert_runs_transactions(backend: &mut impl Backend) {
 }
 
 /// Increments a key with a TTL by itself, and then in a transaction.
-fn assert_increment_keeps_ttl(backend: &mut impl Backend) {
+fn assert_increment_keeps_ttl(backend: &mut impl CommandBackend) {
     let get = || KeyRequest::new(b"visits", KeyAction::Get, &RequestOptions::default()).unwrap();
     run(backend, "put visits 1 --ttl 3600s").unwrap();
     let before = backend.call(get()).unwrap().into_read();
@@ -196,7 +198,7 @@ fn assert_increment_keeps_ttl(backend: &mut impl Backend) {
 }
 
 /// Overwrites a key with a TTL and one without, and loads a dump of them.
-fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
+fn assert_dump_keeps_ttl(backend: &mut impl CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
@@ -215,7 +217,7 @@ fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147
 /// otherwise.
-fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
+fn assert_offers(backend: &mut impl CommandBackend, offered: &[&str]) {
     let needs = [
         ("consistency", vec!["consistency --write quorum"]),
         ("repair", vec!["repair"]),
@@ -261,7 +263,7 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
 
 /// Checks that each answer has all the names of the simulated cluster's, also for each node.
 #[cfg(unix)]
-fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
+fn assert_json_names(backend: &mut impl CommandBackend, lines: &[&str]) {
     let (mut simulated, _) =
         Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     run(&mut simulated, "wait failover").unwrap();
@@ -278,7 +280,7 @@ fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
 
 /// Executes one command, and returns its JSON.
 #[cfg(unix)]
-fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
+fn json(backend: &mut impl CommandBackend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| {}).unwrap();
     serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response))
@@ -286,7 +288,7 @@ fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
 }
 
 /// Executes one command, and returns its text.
-fn run(backend: &mut impl Backend, line: &str) -> Result<String, CommandError> {
+fn run(backend: &mut impl CommandBackend, line: &str) -> Result<String, CommandError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;
     let response = execute(backend, parse(statement)?.command, &mut |_| {})?;
     Ok(String::from_utf8(render_text(&response, TextStyle::default())).unwrap())

@@ -27,7 +27,11 @@ pub struct Pair {
 }
 
 /// A problem with a file, and its remedy.
-pub type FileProblem = (String, &'static str);
+#[derive(PartialEq, Eq, Debug)]
+pub struct FileProblem {
+    pub problem: String,
+    pub remedy: &'static str,
+}
 
 /// A file or standard input. Holds one line in memory at a time.
 pub struct Input {
@@ -64,11 +68,12 @@ impl Input {
         self.number += 1;
 
         if self.number == 1 && self.line.starts_with(ZIP_MARK) {
-            let problem = "the file is a ZIP archive (such as .xlsx)";
-            return Err((problem.to_owned(), "save it as CSV and load it again"));
+            let problem = "the file is a ZIP archive (such as .xlsx)".to_owned();
+            return Err(FileProblem { problem, remedy: "save it as CSV and load it again" });
         }
         if self.number == 1 && is_utf_16(&self.line) {
-            return Err(("the file is UTF-16".to_owned(), SAVE_AS_UTF_8));
+            let problem = "the file is UTF-16".to_owned();
+            return Err(FileProblem { problem, remedy: SAVE_AS_UTF_8 });
         }
         if self.line.len() > self.max_line {
             return Err(bad_line(self.number, TOO_LONG));
@@ -78,11 +83,12 @@ impl Input {
 }
 
 pub fn bad_line(number: u64, what: &str) -> FileProblem {
-    (format!("line {number} {what}"), "fix the line and load the file again")
+    let problem = format!("line {number} {what}");
+    FileProblem { problem, remedy: "fix the line and load the file again" }
 }
 
 fn unreadable(error: &io::Error) -> FileProblem {
-    (error.to_string(), files::read_hint(error))
+    FileProblem { problem: error.to_string(), remedy: files::read_hint(error) }
 }
 
 /// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other

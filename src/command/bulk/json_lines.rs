@@ -17,6 +17,9 @@ pub struct JsonReader {
     value: Option<String>,
 }
 
+/// The top-level fields of a line, still unparsed.
+type Object<'a> = BTreeMap<String, &'a RawValue>;
+
 impl JsonReader {
     pub fn new(input: Input, FileLayout { key, value, .. }: &FileLayout) -> JsonReader {
         let value = match (key, value) {
@@ -28,32 +31,41 @@ impl JsonReader {
     }
 
     fn parse(&self, line: &[u8]) -> Result<Pair, FileProblem> {
-        let number = self.input.number;
-        let invalid = |_| {
-            (
-                format!("line {number} is not a valid JSON object"),
-                "fix the line, or rename the file to .tsv if tabs separate its keys and values",
-            )
+        let object: Object = serde_json::from_slice(line).map_err(|_| self.invalid_json())?;
+        let key = self.text_of(&object, &self.key)?;
+        let value = match &self.value {
+            Some(name) => self.text_of(&object, name)?,
+            None => line.into(),
         };
-        let object: BTreeMap<String, &RawValue> = serde_json::from_slice(line).map_err(invalid)?;
-        let text_of = |name: &String| match object.get(name).map(|value| value.get()) {
-            Some(json) if json.starts_with('"') => {
-                serde_json::from_str(json).map(String::into_bytes).map_err(invalid)
+        Ok(Pair { key, value, ttl: None })
+    }
+
+    /// Returns the field `name`: a string without its quotes, and any other value as it is written.
+    fn text_of(&self, object: &Object, name: &str) -> Result<Vec<u8>, FileProblem> {
+        let number = self.input.number;
+        let Some(value) = object.get(name) else {
+            return Err(FileProblem {
+                problem: format!("line {number} has no {}", field(name)),
+                remedy: "choose top-level fields with `--key` and `--value`",
+            });
+        };
+
+        match value.get() {
+            json if json.starts_with('"') => {
+                let text: String = serde_json::from_str(json).map_err(|_| self.invalid_json())?;
+                Ok(text.into_bytes())
             }
             // All such records would share one key.
-            Some("null") if *name == self.key => Err(bad_line(number, "has null as its key")),
-            Some(json) => Ok(json.into()),
-            None => Err((
-                format!("line {number} has no {}", field(name)),
-                "choose top-level fields with `--key` and `--value`",
-            )),
-        };
-        let key = text_of(&self.key)?;
-        Ok(Pair {
-            key,
-            value: self.value.as_ref().map_or_else(|| Ok(line.into()), text_of)?,
-            ttl: None,
-        })
+            "null" if name == self.key => Err(bad_line(number, "has null as its key")),
+            json => Ok(json.into()),
+        }
+    }
+
+    fn invalid_json(&self) -> FileProblem {
+        FileProblem {
+            problem: format!("line {} is not a valid JSON object", self.input.number),
+            remedy: "fix the line, or rename the file to .tsv if tabs separate its keys and values",
+        }
     }
 }
 

@@ -81,7 +81,7 @@ impl Records for LineReader {
         if !found.is_exact && has_lone_return(text) {
             let problem =
                 format!("line {number} ends in a carriage return (CR) without a line feed");
-            return Err((problem, LONE_RETURN_REMEDY));
+            return Err(FileProblem { problem, remedy: LONE_RETURN_REMEDY });
         }
         if found.has_returns {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
@@ -89,25 +89,23 @@ impl Records for LineReader {
 
         // A quoted line begins with a tab, and its value ends at its quote.
         if !found.is_exact && !text.starts_with(b"\t") {
-            found.kept_returns += u64::from(text.ends_with(b"\r\n") || text.ends_with(b"\r"));
-            found.quoted_cells +=
-                u64::from(text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")));
+            if text.ends_with(b"\r\n") || text.ends_with(b"\r") {
+                found.kept_returns += 1;
+            }
+            if text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")) {
+                found.quoted_cells += 1;
+            }
         }
-        match parse_line(text, self.max_value).map_err(|what| bad_line(number, what)) {
+
+        match parse_line(text, self.max_value) {
             Ok(pair) => Ok(Some((number, pair))),
-            Err((problem, _)) if number == 1 && text.starts_with(b"{") => {
-                Err((problem, "if the file is JSON Lines, add `--as jsonl`"))
+            Err(what) => {
+                let mut problem = bad_line(number, what);
+                if let Some(remedy) = other_format_hint(number, text, found) {
+                    problem.remedy = remedy;
+                }
+                Err(problem)
             }
-            Err((problem, _)) if number == 1 && text.starts_with(b"[") => {
-                Err((problem, "convert a JSON array to JSON Lines with `jq -c '.[]'`"))
-            }
-            Err((problem, _)) if number == 1 && text.iter().any(|byte| b",;".contains(byte)) => {
-                Err((problem, "if the file is CSV, add `--as csv`"))
-            }
-            Err((problem, _)) if found.quoted_cells > 0 => {
-                Err((problem, "if a spreadsheet wrote the file, add `--as tsv`"))
-            }
-            Err(problem) => Err(problem),
         }
     }
 
@@ -129,6 +127,21 @@ impl Records for LineReader {
                 "kept the quotes in {lines} (if a spreadsheet wrote them, add `--as tsv`)"
             ));
         }
+    }
+}
+
+/// Returns a hint if an invalid line suggests that the file has another format.
+fn other_format_hint(number: u64, line: &[u8], found: &Peculiarities) -> Option<&'static str> {
+    if number == 1 && line.starts_with(b"{") {
+        Some("if the file is JSON Lines, add `--as jsonl`")
+    } else if number == 1 && line.starts_with(b"[") {
+        Some("convert a JSON array to JSON Lines with `jq -c '.[]'`")
+    } else if number == 1 && line.iter().any(|byte| b",;".contains(byte)) {
+        Some("if the file is CSV, add `--as csv`")
+    } else if found.quoted_cells > 0 {
+        Some("if a spreadsheet wrote the file, add `--as tsv`")
+    } else {
+        None
     }
 }
 

@@ -36,9 +36,17 @@ struct LineFeed {
     input: Input,
     /// Bytes of the current line already passed to the parser.
     taken: usize,
-    /// The first line of the current row and its bytes so far, once it has begun.
-    row: Option<(u64, Vec<u8>)>,
+    /// The current row, once it has begun.
+    row: Option<RawRow>,
+    /// The reason why the last read failed, which the parser cannot pass on.
     problem: Option<FileProblem>,
+}
+
+/// A row as the file has it, as far as it has been read.
+#[derive(Default)]
+struct RawRow {
+    first_line: u64,
+    bytes: Vec<u8>,
 }
 
 impl TableReader {
@@ -73,10 +81,13 @@ impl TableReader {
                 None => Ok(None),
             };
         }
-        let (line, written) = feed.row.take().unwrap_or_default();
-        let row = StringRecord::from_byte_record(row)
-            .map_err(|_| (format!("line {line} is not UTF-8"), SAVE_AS_UTF_8))?;
-        check_quotes(&row, &String::from_utf8_lossy(&written), line)?;
+
+        let RawRow { first_line: line, bytes } = feed.row.take().unwrap_or_default();
+        let Ok(row) = StringRecord::from_byte_record(row) else {
+            let problem = format!("line {line} is not UTF-8");
+            return Err(FileProblem { problem, remedy: SAVE_AS_UTF_8 });
+        };
+        check_quotes(&row, &String::from_utf8_lossy(&bytes), line)?;
         Ok(Some((line, row)))
     }
 }
@@ -84,6 +95,8 @@ impl TableReader {
 impl Records for TableReader {
     fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
         let Some((line, row)) = self.next_row()? else { return Ok(None) };
+
+        // The first row decides the columns. If it is a header, it is no record.
         let is_first = self.columns.is_none();
         let Columns { names, key, value, .. } = match &self.columns {
             Some(columns) => columns,
@@ -138,51 +151,61 @@ impl Columns {
         if layout.format.is_none() && first.as_slice().contains('\t') {
             let remedy =
                 "add `--as tsv` or `--as csv`, or rename the file to .tsv if kvsim wrote it";
-            return Err((format!("line {line} has tabs"), remedy));
+            return Err(FileProblem { problem: format!("line {line} has tabs"), remedy });
         }
         if first.len() < 2 && layout.value.is_none() {
             let remedy =
                 "check the separator, or add `--value 1` if the file is only a list of keys";
-            return Err((format!("line {line} has only one column"), remedy));
+            return Err(FileProblem {
+                problem: format!("line {line} has only one column"),
+                remedy,
+            });
         }
 
-        let name = |(number, cell): (usize, &str)| {
-            if layout.no_header { number.to_string() } else { cell.to_owned() }
-        };
-        let names: Vec<_> = (1..).zip(first).map(name).collect();
-        let find = |wanted: &String| {
-            let by_number =
-                || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
-            names.iter().position(|name| name == wanted).or_else(by_number).ok_or_else(|| {
-                let problem = format!(
-                    "there is no column '{}' (the file has {})",
-                    escape::abbreviated(wanted.as_bytes()),
-                    listed(&names)
-                );
-                (problem, "give the name or the number of a column (the first is 1)")
-            })
+        let names: Vec<String> = if layout.no_header {
+            (1..=first.len()).map(|number| number.to_string()).collect()
+        } else {
+            first.iter().map(str::to_owned).collect()
         };
         let key = match &layout.key {
-            Some(name) => find(name)?,
+            Some(name) => find_column(&names, name)?,
             None => 0,
         };
         let value = match &layout.value {
-            Some(name) => Some(find(name)?),
+            Some(name) => Some(find_column(&names, name)?),
             // Of two columns, the one that is not the key holds the value.
             None if names.len() == 2 => Some(1 - key),
             None => None,
         };
+
+        // A JSON object of the whole row would lose one of two columns with the same name.
         if value.is_none() && names.iter().collect::<BTreeSet<_>>().len() < names.len() {
+            let problem = format!("the header on line {line} has two columns with the same name");
             let remedy = "rename one of them, or add `--value COLUMN` or `--no-header`";
-            return Err((
-                format!("the header on line {line} has two columns with the same name"),
-                remedy,
-            ));
+            return Err(FileProblem { problem, remedy });
         }
 
         let header_line = if layout.no_header { None } else { Some(line) };
         Ok(Columns { names, header_line, key, value })
     }
+}
+
+/// Returns the index of the column with the `wanted` name, or else with that number.
+fn find_column(names: &[String], wanted: &str) -> Result<usize, FileProblem> {
+    if let Some(index) = names.iter().position(|name| name == wanted) {
+        return Ok(index);
+    }
+    if let Ok(number) = wanted.parse::<usize>()
+        && (1..=names.len()).contains(&number)
+    {
+        return Ok(number - 1);
+    }
+
+    let wanted = escape::abbreviated(wanted.as_bytes());
+    Err(FileProblem {
+        problem: format!("there is no column '{wanted}' (the file has {})", listed(names)),
+        remedy: "give the name or the number of a column (the first is 1)",
+    })
 }
 
 impl LineFeed {
@@ -231,13 +254,13 @@ impl LineFeed {
         let has_line = self.input.advance()?;
         let Input { line, number, max_line, .. } = &mut self.input;
         match &mut self.row {
-            Some((_, bytes)) if has_line && bytes.len() <= *max_line => {
-                bytes.extend_from_slice(line)
+            Some(row) if has_line && row.bytes.len() <= *max_line => {
+                row.bytes.extend_from_slice(line)
             }
-            Some((first, _)) => return Err(bad_line(*first, "has a quote that is not closed")),
+            Some(row) => return Err(bad_line(row.first_line, "has a quote that is not closed")),
             // The parser skips empty lines.
             None if line.iter().all(|byte| b"\r\n".contains(byte)) => {}
-            None => self.row = Some((*number, line.clone())),
+            None => self.row = Some(RawRow { first_line: *number, bytes: line.clone() }),
         }
         // Otherwise the parser could not tell that the last row has ended.
         if has_line && !line.ends_with(b"\n") {
@@ -289,10 +312,10 @@ fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), File
     if rest.trim_matches(['\r', '\n']).is_empty() {
         return Ok(());
     }
-    Err((
-        format!("line {line} ends in a carriage return (CR) without a line feed"),
-        "save the file with LF or CRLF line endings",
-    ))
+    Err(FileProblem {
+        problem: format!("line {line} ends in a carriage return (CR) without a line feed"),
+        remedy: "save the file with LF or CRLF line endings",
+    })
 }
 
 pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
@@ -304,10 +327,8 @@ pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
 }
 
 fn listed(names: &[String]) -> String {
-    first_names(
-        &names.iter().map(|name| escape::abbreviated(name.as_bytes())).collect::<Vec<_>>(),
-        NAMED_COLUMNS,
-    )
+    let names: Vec<_> = names.iter().map(|name| escape::abbreviated(name.as_bytes())).collect();
+    first_names(&names, NAMED_COLUMNS)
 }
 
 /// The most columns that a message names.

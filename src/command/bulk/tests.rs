@@ -197,6 +197,7 @@ fn lone_carriage_returns_are_refused() {
         "a\t1\rb\t2\nc\t3\n",
         "title\ra\t1\n",
     ];
+
     for content in files {
         assert_refused(content.as_bytes(), "line 1 ends in a carriage return");
     }
@@ -270,6 +271,7 @@ fn bad_row_is_reported_with_its_line() {
         (b"b,caf\xe9\r\n", "line 5 is not UTF-8"),
         (b",2\r\n", "line 5 of "),
     ];
+
     for (row, problem) in rows {
         let (cluster, result) =
             loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
@@ -292,6 +294,7 @@ fn csv_delimiter_is_detected() {
         "sep=;\r\na,b;price",
     ];
     let commas = ["item,a;b;c", "\"a;b\",price", "27\" wide,price", "a, b; c", "sep=,\na;b,c"];
+
     for (headers, row, value) in
         [(&semicolons[..], "tea;3,50", "3,50"), (&commas[..], "tea,3;50", "3;50")]
     {

@@ -8,11 +8,10 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
-use kvsim_sim::Cluster;
 use kvsim_sim::api::{Backend, Diagnostic, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::command::Hints;
+use crate::command::{CommandBackend, Hints};
 
 /// The puts in flight. They count as acknowledged in the order in which they were started.
 pub(super) struct PutWindow<B: Backend> {
@@ -48,7 +47,7 @@ pub(super) struct FailedPut {
     pub cause: Box<Diagnostic>,
 }
 
-impl<B: Backend> PutWindow<B> {
+impl<B: CommandBackend> PutWindow<B> {
     pub fn new() -> Self {
         PutWindow {
             in_flight: VecDeque::new(),
@@ -74,43 +73,30 @@ impl<B: Backend> PutWindow<B> {
         value: &[u8],
         options: &RequestOptions,
     ) -> Result<(), FailedPut> {
-        let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
-            // Other backends block in `start`.
-            Ok(request) if Cluster::downcast(backend).is_none() => {
-                return self.add_to_batch(backend, number, request, value.len());
-            }
-            Ok(request) => {
-                // Serialise puts to the same key, so that the later line wins.
-                while self.keys.contains(&request.key) {
-                    self.wait_for_oldest(backend)?;
-                }
-                let key = request.key.clone();
-                let has_ttl = options.ttl.is_some();
-                backend.start(request).map(|pending| PendingPut {
-                    number,
-                    key,
-                    bytes: value.len(),
-                    has_ttl,
-                    pending,
-                })
-            }
-            Err(error) => Err(error),
+        let request = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
+            Ok(request) => request,
+            Err(error) => return self.fail(backend, number, &error),
         };
-        match started {
-            Ok(put) => {
-                self.bytes += put.bytes;
-                self.keys.insert(put.key.clone());
-                self.in_flight.push_back(put);
-            }
-            Err(error) => {
-                self.finish(backend)?;
-                return Err(FailedPut {
-                    number,
-                    last_sent: number,
-                    cause: Hints::new(backend).diagnose(&error).into(),
-                });
-            }
+        // A real store blocks in `start`, so only a batch makes its puts overlap.
+        if backend.simulator().is_none() {
+            return self.add_to_batch(backend, number, request, value.len());
         }
+
+        // Serialise puts to the same key, so that the later line wins.
+        while self.keys.contains(&request.key) {
+            self.wait_for_oldest(backend)?;
+        }
+
+        let key = request.key.clone();
+        let pending = match backend.start(request) {
+            Ok(pending) => pending,
+            Err(error) => return self.fail(backend, number, &error),
+        };
+        let bytes = value.len();
+        let has_ttl = options.ttl.is_some();
+        self.bytes += bytes;
+        self.keys.insert(key.clone());
+        self.in_flight.push_back(PendingPut { number, key, bytes, has_ttl, pending });
 
         while self.in_flight.len() >= backend.max_batch() || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
@@ -129,6 +115,14 @@ impl<B: Backend> PutWindow<B> {
             self.wait_for_oldest(backend)?;
         }
         self.send_batch(backend)
+    }
+
+    /// Fails a put that could not start. The earlier puts end first, because one of them may fail
+    /// too, and the first failure counts.
+    fn fail(&mut self, backend: &mut B, number: u64, error: &Error) -> Result<(), FailedPut> {
+        self.finish(backend)?;
+        let cause = Hints::new(backend).diagnose(error).into();
+        Err(FailedPut { number, last_sent: number, cause })
     }
 
     fn add_to_batch(
@@ -154,22 +148,24 @@ impl<B: Backend> PutWindow<B> {
         }
         self.bytes = 0;
         self.keys.clear();
+
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
         let puts: Vec<_> =
             batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())).collect();
         let replies = backend.call_batch(batch);
 
-        let may_be_written = |reply: &Result<OpReport, Error>| {
-            reply.as_ref().err().is_none_or(Error::is_indeterminate)
+        let last_sent = match replies.iter().rposition(may_have_written) {
+            Some(index) => numbers[index],
+            None => 0,
         };
-        let last_sent = replies.iter().rposition(may_be_written).map_or(0, |at| numbers[at]);
         for (((key, has_ttl), number), reply) in puts.iter().zip(numbers).zip(replies) {
-            let report = reply.map_err(|error| FailedPut {
-                number,
-                last_sent: last_sent.max(number),
-                cause: Hints::new(backend).diagnose(&error).into(),
-            })?;
-            self.acknowledge(key, *has_ttl, report.into_written().took.into());
+            match reply {
+                Ok(report) => self.acknowledge(key, *has_ttl, report.into_written().took.into()),
+                Err(error) => {
+                    let cause = Hints::new(backend).diagnose(&error).into();
+                    return Err(FailedPut { number, last_sent: last_sent.max(number), cause });
+                }
+            }
         }
         Ok(())
     }
@@ -178,13 +174,16 @@ impl<B: Backend> PutWindow<B> {
         self.took += took;
         self.count += 1;
         self.written.insert(xxh3_128(key.bytes()));
-        self.ttls += u64::from(has_ttl);
+        if has_ttl {
+            self.ttls += 1;
+        }
     }
 
     fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
         let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
         self.bytes -= oldest.bytes;
         self.keys.remove(&oldest.key);
+
         let before = virtual_time(backend);
         match backend.wait_for(oldest.pending) {
             Ok(_) => {
@@ -195,7 +194,11 @@ impl<B: Backend> PutWindow<B> {
             }
             Err(error) => {
                 let number = oldest.number;
-                let last_sent = self.in_flight.back().map_or(number, |put| put.number);
+                let last_sent = match self.in_flight.back() {
+                    Some(newest) => newest.number,
+                    None => number,
+                };
+
                 self.keys.clear();
                 for put in self.in_flight.drain(..) {
                     // The backend retains each reply until it is collected.
@@ -211,8 +214,15 @@ impl<B: Backend> PutWindow<B> {
     }
 }
 
-fn virtual_time(backend: &mut impl Backend) -> Time {
-    Cluster::downcast(backend).expect("only a simulated cluster has puts in flight").now()
+fn may_have_written(reply: &Result<OpReport, Error>) -> bool {
+    match reply {
+        Ok(_) => true,
+        Err(error) => error.is_indeterminate(),
+    }
+}
+
+fn virtual_time(backend: &mut impl CommandBackend) -> Time {
+    backend.simulator().expect("only a simulated cluster has puts in flight").now()
 }
 
 /// The size of the values in flight. It bounds memory use with large values.

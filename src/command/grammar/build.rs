@@ -62,31 +62,35 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
         return Err(args.bad_flag(flag.name, "applies only to `put`"));
     }
 
-    let (key, action) = match (operation, args.optional_bytes(), args.optional_bytes()) {
-        ("get" | "commit", _, Some(extra)) => return Err(args.extra(&extra)),
-        ("commit", name, None) => {
-            let name = name.map(|name| escape::abbreviated(&name));
-            return Ok(Command::Transaction(TransactionCommand::Explain {
-                name,
-                options,
-                verbose,
-            }));
-        }
-        (_, None, _) => return Err(args.missing("KEY")),
-        ("get", Some(key), None) => (key, KeyAction::Get),
-        ("incr", Some(key), by) => {
-            let by = by.unwrap_or_else(|| "1".into());
+    // The name of a transaction takes the place of the key, and is optional.
+    let first = args.optional_bytes();
+    let second = args.optional_bytes();
+    if matches!(operation, "get" | "commit")
+        && let Some(extra) = &second
+    {
+        return Err(args.extra(extra));
+    }
+    if operation == "commit" {
+        let name = first.map(|name| escape::abbreviated(&name));
+        return Ok(Command::Transaction(TransactionCommand::Explain { name, options, verbose }));
+    }
+    let Some(key) = first else { return Err(args.missing("KEY")) };
+
+    let action = match (operation, second) {
+        ("get", _) => KeyAction::Get,
+        ("incr", None) => KeyAction::Change(KeyChange::Increment(1)),
+        ("incr", Some(by)) => {
             let number = str::from_utf8(&by).ok().and_then(|text| text.parse().ok());
-            let change =
-                KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
-            (key, KeyAction::Change(change))
+            let number = number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?;
+            KeyAction::Change(KeyChange::Increment(number))
         }
-        (_, Some(_), None) => return Err(args.missing("VALUE")),
-        (_, Some(key), Some(value)) => match args.condition()? {
+        // Only `put` is left.
+        (_, None) => return Err(args.missing("VALUE")),
+        (_, Some(value)) => match args.condition()? {
             Some(condition) => {
-                (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition }))
+                KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })
             }
-            None => (key, KeyAction::Put(value.into())),
+            None => KeyAction::Put(value.into()),
         },
     };
     let operation = match action {

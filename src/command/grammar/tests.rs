@@ -57,6 +57,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Value => "7",
         ArgKind::EventKind => "elect",
     };
+
     for spec in SPECS {
         for name in spec.names() {
             // Only one node joins at a time; a side follows a separator.
@@ -67,6 +68,7 @@ fn every_command_parses_with_all_arguments() {
             {
                 line += &format!(" {}", sample(argument.kind));
             }
+
             // `check` takes either --all or --history, a write takes one condition, and `clients`
             // one kind of load.
             let conflicts = |name: &str| {
@@ -77,6 +79,7 @@ fn every_command_parses_with_all_arguments() {
                 line +=
                     &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
             }
+
             let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
             assert_eq!(parse(statement).unwrap().spec.name, spec.name, "{line}");
         }
@@ -106,6 +109,7 @@ fn need_column_agrees_with_the_command() {
             Command::Session(_) => Need::Session,
         })
     };
+
     for spec in SPECS {
         let without_flags = spec.example.split(" --").next().unwrap();
         let forms = [spec.name, spec.example, without_flags, &format!("{} --data", spec.name)];
@@ -118,10 +122,12 @@ fn a_form_may_do_less_than_its_row() {
     let effect = |line: &str| {
         parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().effect
     };
+
     assert_eq!(
         ["consistency", "clear", "explain get a"].map(effect),
         [Effect::Looks, Effect::Looks, Effect::Reads]
     );
+
     for line in [
         "consistency --read one",
         "clear --data",
@@ -136,16 +142,13 @@ fn a_form_may_do_less_than_its_row() {
 #[test]
 fn help_fits_a_small_terminal() {
     let overview = help::text(HelpSubject::Everything, 80);
+
     for spec in SPECS {
         assert!(overview.iter().any(|line| line.contains(&spec.short_usage())), "{}", spec.name);
-        assert!(
-            help::text(HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80),
-            "{}",
-            spec.name
-        );
-        assert!(
-            help::text(HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: ")
-        );
+
+        let lines = help::text(HelpSubject::Command(spec), 80);
+        assert!(lines.iter().all(|line| line.len() < 80), "{}", spec.name);
+        assert!(lines.last().unwrap().starts_with("Example: "));
     }
     assert!(overview.iter().all(|line| line.len() < 80));
     assert!(help::text(HelpSubject::Basics, 40).iter().all(|line| line.len() <= 40));
@@ -163,6 +166,7 @@ fn command_lookup_ignores_case() {
 fn only_the_last_arguments_repeat() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let error = |line: &str| parsed(line).unwrap_err().to_string();
+
     assert!(matches!(
         parsed("plan removenode a b c").unwrap().command,
         Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"]
@@ -192,6 +196,7 @@ fn events_help_lists_every_kind() {
     let (_, named) = flag.summary.split_once(": ").unwrap();
     let mut named: Vec<&str> = named.split([',', ';']).map(str::trim).collect();
     let mut kinds: Vec<&str> = kvsim_sim::cluster::EventKind::ALL.map(|kind| kind.name()).into();
+
     named.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(named, kinds);

@@ -31,6 +31,7 @@ fn formats_sizes_and_times() {
             "3.0 GB"
         ]
     );
+
     let times = [0, 500, 1_000, 1_349, 412_000, 999_949, 999_999, 2_500_000]
         .map(|us| timespan(Duration::from_micros(us)));
     assert_eq!(

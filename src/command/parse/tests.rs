@@ -45,6 +45,7 @@ fn flag_like_words_can_be_values() {
             "{line}"
         );
     }
+
     assert!(matches!(
         parsed("put a -5"),
         Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-5"
@@ -96,6 +97,7 @@ fn optional_arguments() {
     assert!(matches!(parsed("keys"), Ok(Command::Bulk(BulkCommand::Keys))));
     assert!(matches!(parsed("keys n1"), Ok(Command::Inspect(InspectCommand::KeysOn { .. }))));
     assert!(matches!(parsed("events"), Ok(Command::Time(TimeCommand::Events { limit: 20, .. }))));
+
     assert!(matches!(
         parsed("consistency Three"),
         Ok(Command::Operator(OperatorCommand::Consistency {
@@ -103,6 +105,7 @@ fn optional_arguments() {
             write: Some(Level::Three)
         }))
     ));
+
     assert!(matches!(
         parsed("help GET"),
         Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Command(spec) }))
@@ -113,6 +116,7 @@ fn optional_arguments() {
 #[test]
 fn invalid_numbers_are_rejected() {
     let long = "9".repeat(1_000_000);
+
     for line in [
         "events 1000000000000000000000000000000",
         "events -1",
@@ -198,6 +202,7 @@ fn suggested_line_parses() {
         ("kvsim balance --nodes 5", "balance --nodes 5"),
         ("kvsim demo --no-pause", "demo"),
     ];
+
     for (typed, expected) in suggestions {
         let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else {
             panic!("{typed}")

@@ -29,38 +29,50 @@ impl PlotLayout {
         bands: &[(f64, f64, String)],
         x_steps: usize,
     ) -> PlotLayout {
-        let is_shown = |(x, y): &&(f64, f64)| can_show(Scale::Linear, *x) && can_show(y_scale, *y);
-        let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
-        let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
-        let gaps = curves
-            .iter()
-            .flat_map(|(_, points)| points)
-            .filter(|(x, y)| can_show(Scale::Linear, *x) && y.is_nan());
-        xs.extend(gaps.map(|(x, _)| *x));
-        xs.extend(bands.iter().flat_map(|(from, to, _)| [*from, *to]));
+        // The axes must cover every point that they can show, and the bands.
+        let mut xs = Vec::new();
+        let mut ys = Vec::new();
+        for &(x, y) in curves.iter().flat_map(|(_, points)| points) {
+            if is_shown((x, y), y_scale) {
+                xs.push(x);
+                ys.push(y);
+            } else if y.is_nan() && can_show(Scale::Linear, x) {
+                // A gap in a curve takes room too.
+                xs.push(x);
+            }
+        }
+        for (from, to, _) in bands {
+            xs.extend([*from, *to]);
+        }
         if can_show(y_scale, 0.0) {
             ys.push(0.0);
         }
         let x = Axis::new(Scale::Linear, &xs, x_steps).trimmed(&xs);
         let y = Axis::new(y_scale, &ys, Y_STEPS);
 
-        let curves = curves.iter().map(|(name, points)| {
-            let place = |point: &(f64, f64)| (x.place(point.0), y.place(point.1));
-            let parts = points
-                .split(|(_, y)| y.is_nan())
-                .map(|part| part.iter().filter(is_shown).map(place).collect());
-            (name.clone(), parts.filter(|part: &Stroke| !part.is_empty()).collect())
-        });
+        let curves = curves.iter().map(|(name, points)| (name.clone(), strokes(points, &x, &y)));
+        let bands =
+            bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()));
         PlotLayout {
             x_ticks: x.labels(),
             y_ticks: y.labels(),
             curves: curves.collect(),
-            bands: bands
-                .iter()
-                .map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()))
-                .collect(),
+            bands: bands.collect(),
         }
     }
+}
+
+/// Places the points of a curve on the axes. A value of NaN is a gap, which ends a stroke.
+fn strokes(points: &[(f64, f64)], x_axis: &Axis, y_axis: &Axis) -> Vec<Stroke> {
+    let mut strokes = Vec::new();
+    for part in points.split(|(_, y)| y.is_nan()) {
+        let shown = part.iter().filter(|point| is_shown(**point, y_axis.scale));
+        let stroke: Stroke = shown.map(|&(x, y)| (x_axis.place(x), y_axis.place(y))).collect();
+        if !stroke.is_empty() {
+            strokes.push(stroke);
+        }
+    }
+    strokes
 }
 
 struct Axis {
@@ -85,7 +97,7 @@ impl Axis {
 
     /// Ends the axis at the greatest value, if that leaves three ticks.
     fn trimmed(mut self, values: &[f64]) -> Axis {
-        let high = extent(values).1;
+        let (_, high) = extent(values);
         let kept = self.ticks.partition_point(|tick| self.place(*tick) <= self.place(high) + SLACK);
         if kept >= 3 {
             self.ticks.truncate(kept);
@@ -118,7 +130,9 @@ fn linear_ticks((low, high): (f64, f64), max_steps: i32, min_step: f64) -> Vec<f
         (low, high)
     };
 
-    let power = libm::exp10(libm::log10((high - low) / f64::from(max_steps)).floor()).max(min_step);
+    // Start from the power of ten below the step that would divide the range exactly.
+    let exact_step = (high - low) / f64::from(max_steps);
+    let power = libm::exp10(libm::log10(exact_step).floor()).max(min_step);
     // Rounding both ends outwards adds steps, so even ten times the power may be too small.
     for factor in [1.0, 2.0, 5.0, 10.0, 20.0] {
         let step: f64 = factor * power;
@@ -160,10 +174,16 @@ fn shortest(number: f64) -> String {
     }
 }
 
+/// Returns the least and the greatest value. Without values it returns 1, which every scale shows.
 fn extent(values: &[f64]) -> (f64, f64) {
-    let ends =
-        values.iter().map(|value| (*value, *value)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
-    ends.unwrap_or((1.0, 1.0))
+    let Some((&first, others)) = values.split_first() else { return (1.0, 1.0) };
+    let low = others.iter().copied().fold(first, f64::min);
+    let high = others.iter().copied().fold(first, f64::max);
+    (low, high)
+}
+
+fn is_shown((x, y): (f64, f64), y_scale: Scale) -> bool {
+    can_show(Scale::Linear, x) && can_show(y_scale, y)
 }
 
 fn can_show(scale: Scale, value: f64) -> bool {

@@ -10,9 +10,14 @@ use crate::command::wrap::{clipped, widest};
 
 pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
     let main = &report.rows[report.main_row];
-    let ring =
-        main.vnodes.map_or(MODULO.to_owned(), |vnodes| counted(vnodes.into(), "virtual node"));
-    let keys = report.keys.map_or("the whole hash space".to_owned(), |keys| counted(keys, "key"));
+    let ring = match main.vnodes {
+        Some(vnodes) => counted(vnodes.into(), "virtual node"),
+        None => MODULO.to_owned(),
+    };
+    let keys = match report.keys {
+        Some(keys) => counted(keys, "key"),
+        None => "the whole hash space".to_owned(),
+    };
     let nodes = counted(report.ids.len() as u64, "node");
     if report.primaries_only {
         out.lead(&format!(
@@ -35,15 +40,19 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
     bars(out, &report.ids, main);
 
     out.row("");
-    let cells = |row: &BalanceRow| {
-        let placement = row.vnodes.map_or(MODULO.to_owned(), |vnodes| grouped(vnodes.into()));
-        [placement, percent(row.spread), format!("{:.2}", row.fullest), percent(row.keys_moved)]
-    };
-    out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(cells));
+    out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(table_row));
     out.dim(&format!(
         "Keys move when they get a new primary, here because {} joins.",
         report.joiner
     ));
+}
+
+fn table_row(row: &BalanceRow) -> [String; 4] {
+    let placement = match row.vnodes {
+        Some(vnodes) => grouped(vnodes.into()),
+        None => MODULO.to_owned(),
+    };
+    [placement, percent(row.spread), format!("{:.2}", row.fullest), percent(row.keys_moved)]
 }
 
 /// Draws the load of each node. A large cluster shows only its fullest and its emptiest nodes.
@@ -60,16 +69,16 @@ fn bars(out: &mut TextWriter, ids: &[String], row: &BalanceRow) {
     let label_width = widest(nodes.iter().map(|(label, _)| label));
     let load_width = format!("{:.2}", row.fullest).len();
     let columns = width - label_width - load_width - 2;
-    let length = |load: f64| (load / row.fullest * columns as f64).round() as usize;
 
     out.row("");
     for (nth, (label, load)) in nodes.iter().enumerate() {
         if hidden > 0 && nth == MAX_BARS / 2 {
             out.dim(&format!("and {}", counted(hidden as u64, "more node")));
         }
+        let length = (load / row.fullest * columns as f64).round() as usize;
         out.spans([
             (Style::new(), format!("{label:label_width$} ")),
-            (AnsiColor::Cyan.on_default(), format!("{:columns$}", "█".repeat(length(*load)))),
+            (AnsiColor::Cyan.on_default(), format!("{:columns$}", "█".repeat(length))),
             (Style::new(), format!(" {load:load_width$.2}")),
         ]);
     }

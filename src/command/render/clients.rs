@@ -59,19 +59,8 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
 }
 
 fn figures(out: &mut TextWriter, report: &ClientsReport) {
-    let sum =
-        |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
     let total = &report.total;
-    let mut failures = Vec::new();
-    for (count, status) in [
-        (sum(|op| op.failed), "failed"),
-        (sum(|op| op.indeterminate), "may or may not have worked"),
-    ] {
-        if count > 0 {
-            failures.push(format!("{} {status}", grouped(count)));
-        }
-    }
-    let failures = if failures.is_empty() { "none failed".to_owned() } else { list(&failures) };
+    let failures = failures(&report.operations);
     out.lead(&format!(
         "{} succeeded in {} ({} per second), and {failures}.",
         counted(total.successes, "request"),
@@ -81,18 +70,7 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
     errors(out, report);
     by_kind(out, &report.operations);
 
-    if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) =
-        (report.stall, report.options.load)
-    {
-        let requests = counted(requests, "request");
-        let threshold = timespan(threshold);
-        // Total client time is the duration times the number of clients.
-        let share =
-            share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
-        out.line(&format!(
-            "{requests} stalled for over {threshold}, which took {share} of the clients' time."
-        ));
-    }
+    stalls(out, report);
     match report.stale {
         Some(0) if successful_reads(report) > 0 => out.dim("No read was stale."),
         Some(stale @ 1..) => {
@@ -109,17 +87,44 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
+/// Returns a phrase such as `3 failed and 1 may or may not have worked`.
+fn failures(operations: &[OperationMetrics]) -> String {
+    let failed: u64 = operations.iter().map(|op| op.failed).sum();
+    let indeterminate: u64 = operations.iter().map(|op| op.indeterminate).sum();
+
+    let mut parts = Vec::new();
+    if failed > 0 {
+        parts.push(format!("{} failed", grouped(failed)));
+    }
+    if indeterminate > 0 {
+        parts.push(format!("{} may or may not have worked", grouped(indeterminate)));
+    }
+    if parts.is_empty() { "none failed".to_owned() } else { list(&parts) }
+}
+
+fn stalls(out: &mut TextWriter, report: &ClientsReport) {
+    let Some(Stall { requests, threshold, waited }) = report.stall else { return };
+    let Load::Clients(clients) = report.options.load else { return };
+
+    let requests = counted(requests, "request");
+    let threshold = timespan(threshold);
+    let client_time = report.took.as_micros().saturating_mul(clients as u64);
+    let share = share(waited.as_micros(), client_time);
+    out.line(&format!(
+        "{requests} stalled for over {threshold}, which took {share} of the clients' time."
+    ));
+}
+
 fn errors(out: &mut TextWriter, report: &ClientsReport) {
     if let Some(why) = &report.stopped_by {
         out.failure(&why.clone().context("the clients were stopped"));
     }
-    let is_shown = |frequent: &FrequentError| {
-        report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code)
-    };
-    let Some(frequent) = report.frequent_error.as_ref().filter(|frequent| !is_shown(frequent))
-    else {
+
+    let Some(frequent) = &report.frequent_error else { return };
+    // The error that stopped the clients is not shown twice.
+    if report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code) {
         return;
-    };
+    }
     if report.has_only_failures() {
         out.error(&frequent_error(frequent));
         out.hint(&frequent.error);
@@ -180,7 +185,9 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
              more."
         ));
     }
-    if let Some(write_backs) = report.write_backs.filter(|count| *count > reads / 10) {
+    if let Some(write_backs) = report.write_backs
+        && write_backs > reads / 10
+    {
         out.line(&format!(
             "Reads found replicas that differ, which added {} to the load.",
             counted(write_backs, "write-back")
@@ -199,8 +206,8 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
     let is_open = matches!(report.options.load, Load::Rate(_));
     if is_open || report.options.retries > 0 {
-        let [offered, attempts] =
-            [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
+        let offered = rate(total.per_second(total.offered));
+        let attempts = rate(total.per_second(total.attempts));
         out.line(&format!(
             "Per second: {offered} requests offered, {attempts} attempts, {} successes.",
             rate(total.goodput())
@@ -233,16 +240,7 @@ fn rate(per_second: f64) -> String {
 }
 
 fn intervals(out: &mut TextWriter, report: &ClientsReport) {
-    let rows = report.intervals.iter().map(|interval| {
-        let counts = [interval.offered, interval.attempts, interval.successes, interval.failures];
-        let [offered, attempts, goodput, errors] =
-            counts.map(|count| rate(interval.per_second(count)));
-        let p99 = interval.p99.map_or("-".to_owned(), timespan);
-        let busiest =
-            interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
-        let [busy, queue] = busiest.unwrap_or_default();
-        [duration_literal(interval.to), offered, goodput, p99, errors, attempts, busy, queue]
-    });
+    let rows = report.intervals.iter().map(interval_row);
     let has_queues = report.total.busiest.is_some();
     let [busy, queue] = if has_queues { ["busy", "queue"] } else { [""; 2] };
     // A narrow terminal loses the last columns.
@@ -253,7 +251,8 @@ fn intervals(out: &mut TextWriter, report: &ClientsReport) {
         "Rates are per second."
     });
 
-    if let Some(more) = report.faults.len().checked_sub(MAX_BANDS).filter(|more| *more > 0) {
+    if report.faults.len() > MAX_BANDS {
+        let more = report.faults.len() - MAX_BANDS;
         out.dim(&format!(
             "The plots leave out {}. `--format json` lists all.",
             counted(more as u64, "later fault")
@@ -261,45 +260,80 @@ fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
-/// Returns the rates and the latencies over time, with the faults as bands.
+fn interval_row(interval: &LoadInterval) -> [String; 8] {
+    let offered = rate(interval.per_second(interval.offered));
+    let attempts = rate(interval.per_second(interval.attempts));
+    let goodput = rate(interval.per_second(interval.successes));
+    let errors = rate(interval.per_second(interval.failures));
+    let p99 = interval.p99.map_or("-".to_owned(), timespan);
+    let (busy, queue) = match &interval.busiest {
+        Some(node) => (percent(node.utilisation), grouped(node.queue)),
+        None => (String::new(), String::new()),
+    };
+    [duration_literal(interval.to), offered, goodput, p99, errors, attempts, busy, queue]
+}
+
+/// Returns the rates and the latencies over time.
 fn plots(report: &ClientsReport) -> Vec<Plot> {
     if report.intervals.len() < 2 {
         return Vec::new();
     }
-    let seconds = |time: Duration| time.as_micros() as f64 / Duration::SECOND.as_micros() as f64;
-    let curve = |name: &str, value: &dyn Fn(&LoadInterval) -> Option<f64>| {
-        let point = |it: &LoadInterval| {
-            (seconds(it.from).midpoint(seconds(it.to)), value(it).unwrap_or(f64::NAN))
-        };
-        (name.to_owned(), report.intervals.iter().map(point).collect())
-    };
-    let bands = report
-        .faults
-        .iter()
-        .take(MAX_BANDS)
-        .map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
-    let plot = |title: &str, y_scale, curves| Plot {
+
+    let mut rates = vec![
+        curve(report, "offered", |interval| interval.per_second(interval.offered)),
+        curve(report, "goodput", LoadInterval::goodput),
+    ];
+    if report.options.retries > 0 {
+        rates.push(curve(report, "attempts", |interval| interval.per_second(interval.attempts)));
+    }
+    let mut plots = vec![plot_over_time(report, "requests per second", Scale::Linear, rates)];
+
+    if report.total.successes > 0 {
+        let latencies = vec![
+            curve(report, "p50", |interval| millis_or_gap(interval.p50)),
+            curve(report, "p99", |interval| millis_or_gap(interval.p99)),
+        ];
+        plots.push(plot_over_time(report, "latency in ms", Scale::Log, latencies));
+    }
+    plots
+}
+
+/// The name of a curve, and its points.
+type Curve = (String, Vec<(f64, f64)>);
+
+/// Returns a plot of the whole run, with its faults as bands.
+fn plot_over_time(report: &ClientsReport, title: &str, y_scale: Scale, curves: Vec<Curve>) -> Plot {
+    let faults = report.faults.iter().take(MAX_BANDS);
+    let bands = faults.map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
+    Plot {
         title: title.to_owned(),
         x_label: "seconds since the clients started".to_owned(),
         y_scale,
         curves,
-        bands: bands.clone().collect(),
-    };
+        bands: bands.collect(),
+    }
+}
 
-    let mut rates = vec![
-        curve("offered", &|it| Some(it.per_second(it.offered))),
-        curve("goodput", &|it| Some(it.goodput())),
-    ];
-    if report.options.retries > 0 {
-        rates.push(curve("attempts", &|it| Some(it.per_second(it.attempts))));
+/// Returns a curve with a point in the middle of each interval.
+fn curve(report: &ClientsReport, name: &str, value: fn(&LoadInterval) -> f64) -> Curve {
+    let mut points = Vec::new();
+    for interval in &report.intervals {
+        let middle = seconds(interval.from).midpoint(seconds(interval.to));
+        points.push((middle, value(interval)));
     }
-    let mut plots = vec![plot("requests per second", Scale::Linear, rates)];
-    if report.total.successes > 0 {
-        let ms = |time: Option<Duration>| Some(1_000.0 * seconds(time?));
-        let latencies = vec![curve("p50", &|it| ms(it.p50)), curve("p99", &|it| ms(it.p99))];
-        plots.push(plot("latency in ms", Scale::Log, latencies));
+    (name.to_owned(), points)
+}
+
+/// Returns a latency in milliseconds, or NaN, which leaves a gap in a curve.
+fn millis_or_gap(latency: Option<Duration>) -> f64 {
+    match latency {
+        Some(latency) => 1_000.0 * seconds(latency),
+        None => f64::NAN,
     }
-    plots
+}
+
+fn seconds(time: Duration) -> f64 {
+    time.as_micros() as f64 / Duration::SECOND.as_micros() as f64
 }
 
 /// Late successes are reported if they exceed 1/N of all successes.

@@ -7,8 +7,8 @@ use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    Diagnostic, Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage,
-    TracedPhase,
+    Diagnostic, Explanation, MessageEnd, MessageKind, OpReport, OperationKind, ReadReport,
+    TracedMessage, TracedPhase, WriteReport,
 };
 
 use super::{TextWriter, faults, metrics, ring, storage};
@@ -218,32 +218,35 @@ pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
 
 /// Returns one row of the lifelines, with the message's arrow across them.
 fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
-    let center = |node: &str| {
-        nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2
-    };
-    let from = center(&message.from);
-    let to = center(&message.to);
-    // Draw the arrowhead just before the receiver's lifeline.
+    let from = lifeline(nodes, &message.from, column);
+    let to = lifeline(nodes, &message.to, column);
+    let mut row = vec![' '; nodes.len() * column];
+    for at in (column / 2..row.len()).step_by(column) {
+        row[at] = '│';
+    }
+    if from == to {
+        row[from] = '●';
+        return row.into_iter().collect();
+    }
+
+    // The shaft crosses the lifelines between the two nodes.
+    let shaft = if message.end == MessageEnd::InFlight { '╌' } else { '─' };
+    for cell in &mut row[from.min(to) + 1..from.max(to)] {
+        *cell = if *cell == '│' { '┼' } else { shaft };
+    }
+
+    // The arrowhead is just before the receiver's lifeline.
     let (tail, head, head_at) =
         if from < to { ('├', '►', to - 1) } else { ('┤', '◄', to + 1) };
-    let head = if matches!(message.end, MessageEnd::Lost(_)) { 'x' } else { head };
-    let shaft = if message.end == MessageEnd::InFlight { '╌' } else { '─' };
+    row[from] = tail;
+    row[head_at] = if matches!(message.end, MessageEnd::Lost(_)) { 'x' } else { head };
+    row.into_iter().collect()
+}
 
-    let cell = |at: usize| {
-        let is_lifeline = at % column == column / 2;
-        let is_crossed = from.min(to) < at && at < from.max(to);
-        if at == from {
-            return if from == to { '●' } else { tail };
-        }
-        match (is_lifeline, is_crossed) {
-            (true, true) => '┼',
-            (true, false) => '│',
-            (false, true) if at == head_at => head,
-            (false, true) => shaft,
-            (false, false) => ' ',
-        }
-    };
-    (0..nodes.len() * column).map(cell).collect()
+/// Returns the position of a node's lifeline, which is in the middle of its column.
+fn lifeline(nodes: &[&str], node: &str, column: usize) -> usize {
+    let index = nodes.iter().position(|known| *known == node).unwrap_or(0);
+    index * column + column / 2
 }
 
 /// Returns the text beside a message's arrow.
@@ -258,67 +261,11 @@ fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) ->
 }
 
 fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnostic>, verbose: bool) {
-    let took = timespan(trace.took);
-    let quorum = |acks: &[Arc<str>], all, needed| {
-        format!("{} ({} of {all} replicas, {needed} needed)", list(acks), acks.len())
-    };
     match &trace.answer {
-        Ok(OpReport::Written(write)) => {
-            faults::skew_retry(out, write);
-            let all = write.replicas.len();
-            out.line(&format!(
-                "Acknowledged after {took} by {}.",
-                quorum(&write.acks, all, write.needed)
-            ));
-            match &write.value {
-                Some(value) => {
-                    out.line(&format!("The value is now {}.", escape::abbreviated(value)))
-                }
-                None => overlap(out, write.needed, trace.levels.read.need(all), all),
-            }
-
-            for node in &trace.hinted {
-                out.line(&format!(
-                    "{} keeps a hint, and delivers the write when {node} is back.",
-                    trace.coordinator
-                ));
-            }
-            if verbose {
-                out.line(&format!("Its version is {}.", write.version));
-            }
-            if write.newer.is_some() {
-                out.line("A newer version hides this write.");
-            }
-        }
-        Ok(OpReport::Read(read)) => {
-            let all = read.replicas.len();
-            out.line(&format!(
-                "Answered after {took} by {}.",
-                quorum(&read.acks, all, read.needed)
-            ));
-            overlap(out, trace.levels.write.need(all), read.needed, all);
-            metrics::read_anomalies(out, read);
-
-            let value =
-                read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
-            out.line(&match (read.version, node_with_version(trace)) {
-                (Some(version), _) if verbose => {
-                    format!("Newest value: {value} (version {version})")
-                }
-                (Some(_), _) => format!("Newest value: {value}"),
-                (None, Some(node)) => {
-                    format!(
-                        "The result is (nil): {node} has a value, but another replica saw its \
-                         deletion."
-                    )
-                }
-                (None, None) => "The result is (nil): none of them has the key.".to_owned(),
-            });
-            if !read.repaired.is_empty() {
-                out.line(&format!("Repaired {} before answering.", list(&read.repaired)));
-            }
-        }
+        Ok(OpReport::Written(write)) => write_outcome(out, trace, write, verbose),
+        Ok(OpReport::Read(read)) => read_outcome(out, trace, read, verbose),
         Ok(OpReport::Committed(_)) => {
+            let took = timespan(trace.took);
             let round_trips = trace.phases.iter().map(|phase| phase.round_trips).sum();
             out.line(&format!(
                 "Committed after {took} and {}.",
@@ -333,16 +280,74 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnosti
     }
 }
 
+fn write_outcome(out: &mut TextWriter, trace: &Explanation, write: &WriteReport, verbose: bool) {
+    faults::skew_retry(out, write);
+    let all = write.replicas.len();
+    let quorum = quorum(&write.acks, all, write.needed);
+    out.line(&format!("Acknowledged after {} by {quorum}.", timespan(trace.took)));
+    match &write.value {
+        Some(value) => out.line(&format!("The value is now {}.", escape::abbreviated(value))),
+        None => overlap(out, write.needed, trace.levels.read.need(all), all),
+    }
+
+    for node in &trace.hinted {
+        out.line(&format!(
+            "{} keeps a hint, and delivers the write when {node} is back.",
+            trace.coordinator
+        ));
+    }
+    if verbose {
+        out.line(&format!("Its version is {}.", write.version));
+    }
+    if write.newer.is_some() {
+        out.line("A newer version hides this write.");
+    }
+}
+
+fn read_outcome(out: &mut TextWriter, trace: &Explanation, read: &ReadReport, verbose: bool) {
+    let all = read.replicas.len();
+    let quorum = quorum(&read.acks, all, read.needed);
+    out.line(&format!("Answered after {} by {quorum}.", timespan(trace.took)));
+    overlap(out, trace.levels.write.need(all), read.needed, all);
+    metrics::read_anomalies(out, read);
+
+    if let Some(version) = read.version {
+        let value = match &read.value {
+            Some(value) => escape::abbreviated(value),
+            None => "deleted or expired".to_owned(),
+        };
+        let version = if verbose { format!(" (version {version})") } else { String::new() };
+        out.line(&format!("Newest value: {value}{version}"));
+    } else if let Some(node) = node_with_version(trace) {
+        out.line(&format!(
+            "The result is (nil): {node} has a value, but another replica saw its deletion."
+        ));
+    } else {
+        out.line("The result is (nil): none of them has the key.");
+    }
+
+    if !read.repaired.is_empty() {
+        out.line(&format!("Repaired {} before answering.", list(&read.repaired)));
+    }
+}
+
+/// Returns a phrase such as `node1 and node2 (2 of 3 replicas, 2 needed)`.
+fn quorum(acks: &[Arc<str>], all: usize, needed: usize) -> String {
+    format!("{} ({} of {all} replicas, {needed} needed)", list(acks), acks.len())
+}
+
 /// Returns a replica that reported a version to the coordinator before the read was answered.
 fn node_with_version(trace: &Explanation) -> Option<&str> {
-    let has_version = |message: &&TracedMessage| {
-        let is_in_time =
-            matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started + trace.took);
+    let answered = trace.started + trace.took;
+    for message in &trace.messages {
+        let is_in_time = matches!(message.end, MessageEnd::Arrived(at) if at <= answered);
         let is_reply = matches!(message.kind, MessageKind::Value | MessageKind::Version)
             && message.to == trace.coordinator;
-        is_in_time && is_reply && message.version.is_some()
-    };
-    trace.messages.iter().find(has_version).map(|message| message.from.as_str())
+        if is_in_time && is_reply && message.version.is_some() {
+            return Some(&message.from);
+        }
+    }
+    None
 }
 
 /// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a

@@ -26,7 +26,9 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
             None => format!("{name} is in flight on {coordinator}."),
         });
         if intents.iter().any(|intent| !intent.nodes.is_empty()) {
-            intents.iter().take(MAX_LISTED).for_each(|intent| out.dim(&places(intent)));
+            for intent in intents.iter().take(MAX_LISTED) {
+                out.dim(&places(intent));
+            }
             more(out, intents.len(), "more key");
         }
     }

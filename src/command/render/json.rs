@@ -82,10 +82,13 @@ fn derived(value: impl Serialize) -> Value {
 
 /// Returns one object with the fields of all `objects`, in order. A null adds nothing.
 pub(crate) fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
-    let fields = objects
-        .into_iter()
-        .flat_map(|part| if let Value::Object(map) = part { map } else { Map::new() });
-    fields.collect()
+    let mut merged = Map::new();
+    for object in objects {
+        if let Value::Object(fields) = object {
+            merged.extend(fields);
+        }
+    }
+    Value::Object(merged)
 }
 
 /// Returns an object with the field `name`, or with `name_base64` if `bytes` are not UTF-8.
@@ -238,13 +241,16 @@ fn timed(report: Value, base: TimeBase) -> Value {
 
 /// Returns the virtual time as a field, or null for nodes that run in real time.
 fn virtual_time(now: Time, base: TimeBase) -> Value {
-    optional("virtual_us", (base == TimeBase::Virtual).then_some(now))
+    match base {
+        TimeBase::Virtual => json!({ "virtual_us": now }),
+        TimeBase::Wall => Value::Null,
+    }
 }
 
 /// Describes a put of `value`, or a delete.
 fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
     let WriteReport { key, replicas, acks, needed, version, hinted, took, .. } = report;
-    let version = (*version != Version::ZERO).then(|| version.to_string());
+    let version = if *version == Version::ZERO { None } else { Some(version.to_string()) };
     let quorum = json!({
         "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
         "acks": acks, "needed": needed, "version": version, base.field(): Duration::from(*took),
@@ -259,7 +265,7 @@ fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
 }
 
 fn skew_retry(report: &WriteReport) -> Value {
-    optional("retried_for_skew", report.retried_for_skew.then_some(true))
+    if report.retried_for_skew { json!({ "retried_for_skew": true }) } else { Value::Null }
 }
 
 fn get(report: &ReadReport, base: TimeBase) -> Value {
@@ -288,26 +294,12 @@ fn value_or_null(value: Option<&[u8]>) -> Value {
 /// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement
 /// characters.
 fn verdict(verdict: &Verdict) -> Value {
-    let outage = |it: &Outage| {
-        json!({
-            "from_us": it.from,
-            "length_us": it.length,
-            "key": text_or_null(&it.key),
-        })
-    };
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out: Vec<_> = inexpressible_keys
         .iter()
         .chain(shared_keys)
         .map(|key| String::from_utf8_lossy(key))
         .collect();
-    let text = |key: &kvsim_core::types::Value| derived(String::from_utf8_lossy(key));
-    let violation = |Proof { key, operations }: &Proof| {
-        json!({
-            "key": text(key),
-            "operations": list(operations, history_operation),
-        })
-    };
     let anomalies = verdict.anomalies;
     json!({
         "linearizable": verdict.is_linearizable(),
@@ -315,8 +307,8 @@ fn verdict(verdict: &Verdict) -> Value {
         "failed": verdict.failed,
         "indeterminate": verdict.indeterminate,
         "keys": verdict.keys,
-        "violated_keys": list(&verdict.violated, text),
-        "undecided_keys": list(&verdict.undecided, text),
+        "violated_keys": list(&verdict.violated, lossy_text),
+        "undecided_keys": list(&verdict.undecided, lossy_text),
         "conflict_count": anomalies.conflicts,
         "lost_writes": anomalies.lost_writes,
         "vanished_values": anomalies.vanished_values,
@@ -331,6 +323,14 @@ fn verdict(verdict: &Verdict) -> Value {
         "write_outage": verdict.write_outage.as_ref().map(outage),
         "violations": list(&verdict.violations, violation),
     })
+}
+
+fn outage(Outage { from, length, key }: &Outage) -> Value {
+    json!({ "from_us": from, "length_us": length, "key": text_or_null(key) })
+}
+
+fn violation(Proof { key, operations }: &Proof) -> Value {
+    json!({ "key": lossy_text(key), "operations": list(operations, history_operation) })
 }
 
 /// Serializes an operation using the history file's field names.
@@ -349,6 +349,10 @@ fn history_operation(RecordedOp { line, client, outcome, action, .. }: &Recorded
         "f": action.function(),
         "value": value,
     })
+}
+
+fn lossy_text(text: &kvsim_core::types::Value) -> Value {
+    derived(String::from_utf8_lossy(text))
 }
 
 fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
@@ -375,13 +379,15 @@ fn node_result(NodeResult { node, result }: &NodeResult, base: TimeBase) -> Valu
 /// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under
 /// `name_base64`.
 fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
-    let text: Value = keys.iter().filter_map(|key| str::from_utf8(key).ok()).collect();
-    let binary: Value = keys
-        .iter()
-        .filter(|key| str::from_utf8(key).is_err())
-        .map(|key| STANDARD.encode(key))
-        .collect();
-    merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
+    let mut text = Vec::new();
+    let mut binary = Vec::new();
+    for key in keys {
+        match str::from_utf8(key) {
+            Ok(key) => text.push(key),
+            Err(_) => binary.push(STANDARD.encode(key)),
+        }
+    }
+    merge([json!({ name: text }), optional(&format!("{name}_base64"), binary)])
 }
 
 fn explained(
@@ -478,11 +484,11 @@ fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
 }
 
 fn loaded(load: &LoadReport, base: TimeBase) -> Value {
-    merge([
-        timed(derived(load), base),
-        json!({ "done": true }),
-        optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns)),
-    ])
+    let mut object = merge([timed(derived(load), base), json!({ "done": true })]);
+    if load.kept_returns > 0 {
+        object["kept_returns"] = load.kept_returns.into();
+    }
+    object
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {
@@ -510,7 +516,10 @@ fn repair(
     base: TimeBase,
 ) -> Value {
     let repaired: u64 = pairs.iter().map(|pair| pair.keys).sum();
-    let groups = optional("groups", (base == TimeBase::Virtual).then_some(compared.groups));
+    let groups = match base {
+        TimeBase::Virtual => optional("groups", compared.groups),
+        TimeBase::Wall => Value::Null,
+    };
     let counts = json!({
         "digests": compared.digests,
         "tombstones_collectable": compared.tombstones,
@@ -532,9 +541,10 @@ fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value 
 /// Serializes stats, reporting null rather than 0 for nodes that are down.
 fn cluster_stats(stats: &StatsReport) -> Value {
     let mut object = derived(stats);
-    for (index, _) in
-        stats.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Down)
-    {
+    for (index, node) in stats.nodes.iter().enumerate() {
+        if node.state != NodeState::Down {
+            continue;
+        }
         for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
             object["nodes"][index][unknown] = Value::Null;
         }
@@ -567,8 +577,12 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
 }
 
 fn setting_change(change: &SettingChange) -> Value {
+    // A setting serializes as an object with one field, whose name is not wanted twice.
     let was = derived(change.old).as_object().and_then(|old| old.values().next().cloned());
-    let evicted = matches!(change.new, Setting::CacheEntries(_)).then_some(change.evicted);
+    let evicted = match change.new {
+        Setting::CacheEntries(_) => Some(change.evicted),
+        _ => None,
+    };
     merge([derived(change.new), json!({ "was": was }), optional("evicted", evicted)])
 }
 
@@ -605,25 +619,25 @@ fn check(report: &CheckReport) -> Value {
 }
 
 fn help(subject: HelpSubject) -> Value {
-    let command = |spec: &Spec| {
-        let Spec { name, group, summary, example, .. } = spec;
-        json!({
-            "name": name,
-            "usage": spec.usage(),
-            "group": group.name(),
-            "summary": summary,
-            "example": example,
-        })
-    };
     match subject {
-        HelpSubject::Command(spec) => command(spec),
+        HelpSubject::Command(spec) => command_help(spec),
         HelpSubject::Topic(topic) => {
             json!({ "names": topic.names, "text": topic.text, "example": topic.example })
         }
         HelpSubject::Basics | HelpSubject::Engine | HelpSubject::Everything => {
-            json!({ "commands": list(SPECS, command) })
+            json!({ "commands": list(SPECS, command_help) })
         }
     }
+}
+
+fn command_help(spec: &Spec) -> Value {
+    json!({
+        "name": spec.name,
+        "usage": spec.usage(),
+        "group": spec.group.name(),
+        "summary": spec.summary,
+        "example": spec.example,
+    })
 }
 
 #[cfg(test)]

@@ -97,30 +97,9 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     let mut minorities = Vec::new();
     // The report is sorted by member, so each chunk holds all views of one member.
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
-        // A member always says that it is up, so its own view counts only if nobody else can be
-        // asked.
-        let others: Vec<_> = views.iter().filter(|view| view.as_seen_by != view.id).collect();
-        let votes = |state: MemberState| others.iter().filter(|view| view.state == state).count();
-        // A tie between views goes to the worse state.
-        let common = others
-            .iter()
-            .copied()
-            .max_by_key(|view| (votes(view.state), view.state, view.epoch))
-            .unwrap_or(&views[0]);
-
-        // A state needs more than half of the other nodes' views.
-        let is_disputed = !others.is_empty() && votes(common.state) * 2 <= others.len();
-        let summary = MemberViewReport {
-            phi: views
-                .iter()
-                .filter(|view| view.state == common.state)
-                .map(|view| view.phi)
-                .fold(0.0, f64::max),
-            incarnation: views.iter().map(|view| view.incarnation).max().unwrap_or_default(),
-            epoch: views.iter().map(|view| view.epoch).max().unwrap_or_default(),
-            ..common.clone()
-        };
-        rows.push(row(&summary, if is_disputed { "disputed" } else { common.state.name() }));
+        let (common, is_disputed) = common_view(views);
+        let state = if is_disputed { "disputed" } else { common.state.name() };
+        rows.push(row(&common, state));
 
         for state in MemberState::ALL.into_iter().filter(|state| *state != common.state) {
             let observers: Vec<&str> = views
@@ -129,7 +108,7 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
                 .map(|view| &*view.as_seen_by)
                 .collect();
             if !observers.is_empty() {
-                minorities.push(((state.name(), observers), &*common.id));
+                minorities.push(((state.name(), observers), &*views[0].id));
             }
         }
     }
@@ -152,6 +131,30 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
         };
         out.line(&format!("  {} {see} {seen} as {state}", names(&observers)));
     }
+}
+
+/// Merges all `views` of one member into the state that most nodes see, with the highest numbers.
+/// Also returns true if that state lacks a majority.
+fn common_view(views: &[MemberViewReport]) -> (MemberViewReport, bool) {
+    // A member always says that it is up, so its own view counts only if nobody else can be asked.
+    let others: Vec<_> = views.iter().filter(|view| view.as_seen_by != view.id).collect();
+    let votes = |state: MemberState| others.iter().filter(|view| view.state == state).count();
+    // A tie between views goes to the worse state.
+    let winner = others.iter().max_by_key(|view| (votes(view.state), view.state, view.epoch));
+    let (winner, is_disputed) = match winner {
+        Some(&view) => (view, votes(view.state) * 2 <= others.len()),
+        None => (&views[0], false),
+    };
+
+    let mut common = MemberViewReport { phi: 0.0, ..winner.clone() };
+    for view in views {
+        if view.state == common.state {
+            common.phi = common.phi.max(view.phi);
+        }
+        common.incarnation = common.incarnation.max(view.incarnation);
+        common.epoch = common.epoch.max(view.epoch);
+    }
+    (common, is_disputed)
 }
 
 fn row(

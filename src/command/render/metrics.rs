@@ -134,11 +134,17 @@ fn queue_fates(counts: &QueueCounts) -> String {
 
 /// Returns a line such as `Hints: 5 created, 3 delivered, 1 expired, 1 pending`.
 fn hints(counts: &HintCounts) -> String {
-    let ended = HintOutcome::ALL.iter().map(|outcome| (counts.ended(*outcome), outcome.name()));
-    let nonzero = ended.chain([(counts.pending, "pending")]).filter(|(count, _)| *count > 0);
-    let each: String =
-        nonzero.map(|(count, name)| format!(", {} {name}", grouped(count))).collect();
-    format!("Hints: {} created{each}", grouped(counts.created))
+    let mut line = format!("Hints: {} created", grouped(counts.created));
+    for outcome in HintOutcome::ALL {
+        let count = counts.ended(outcome);
+        if count > 0 {
+            line += &format!(", {} {}", grouped(count), outcome.name());
+        }
+    }
+    if counts.pending > 0 {
+        line += &format!(", {} pending", grouped(counts.pending));
+    }
+    line
 }
 
 /// Shows the number of each anomaly that has occurred, with the latest `conflicts` and `skewed`
@@ -277,23 +283,14 @@ pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
 }
 
 fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
-    let rows = nodes.iter().flat_map(|node| {
-        node.operations.iter().map(row).map(
-            |[op, ok, failed, unknown, mean, p50, _p95, p99, max]| {
-                [
-                    node.id.as_deref().unwrap_or("(none)").to_owned(),
-                    op,
-                    ok,
-                    failed,
-                    unknown,
-                    mean,
-                    p50,
-                    p99,
-                    max,
-                ]
-            },
-        )
-    });
+    let mut rows = Vec::new();
+    for node in nodes {
+        let name = node.id.as_deref().unwrap_or("(none)");
+        for operation in &node.operations {
+            let [op, ok, failed, indeterminate, mean, p50, _p95, p99, max] = row(operation);
+            rows.push([name.to_owned(), op, ok, failed, indeterminate, mean, p50, p99, max]);
+        }
+    }
     out.line("By coordinator:");
     out.table(
         ["node", "op", "ok", "failed", "indeterminate", "mean", "p50", "p99", "max"],

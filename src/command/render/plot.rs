@@ -1,6 +1,8 @@
 //! Plots for the terminal. Curves are drawn in Braille dots, and letters tell them apart without
 //! colour.
 
+use std::ops::RangeInclusive;
+
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
@@ -11,56 +13,80 @@ use crate::command::wrap::{clipped, widest};
 pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
     out.line(&plot.title);
-    let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, width / 10);
-    draw_curves(out, &layout, &plot.x_label, width);
+    let x_steps = width / TICK_DISTANCE;
+    let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, x_steps);
+
+    // The labels of the vertical axis take a margin, and the canvas takes the rest.
+    let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
+    let left = margin + AXIS_WIDTH;
+    // The ticks are a whole number of rows apart.
+    let rows = MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1;
+    let mut canvas = Canvas::new(width - left, rows);
+
+    // The bands come first, so that the curves are drawn over them.
+    for (from, to, label) in &layout.bands {
+        let span = nearest(*from, canvas.columns)..=nearest(*to, canvas.columns);
+        canvas.shade(span.clone());
+        out.row(&band_label(left + span.start(), span.count(), label, width));
+    }
+    draw_curves(&mut canvas, &layout);
+
+    write_canvas(out, &canvas, &layout, margin);
+    draw_x_axis(out, &layout, &plot.x_label, margin, width);
     // The title says what a single curve shows.
     if layout.curves.len() > 1 {
         draw_legend(out, &layout, width);
     }
 }
 
-fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
-    let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
-    let columns = width - margin - 2;
-    // The ticks are a whole number of rows apart.
-    let rows = MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1;
-    let mut canvas = Canvas { columns, rows, cells: vec![(' ', Style::new()); columns * rows] };
-
-    for (from, to, label) in &layout.bands {
-        let span = nearest(*from, columns)..=nearest(*to, columns);
-        for row in canvas.cells.chunks_mut(columns) {
-            row[span.clone()].fill((SHADE, DIM));
-        }
-        out.row(&band_label(margin + 2 + span.start(), span.count(), label, width));
-    }
-
+fn draw_curves(canvas: &mut Canvas, layout: &PlotLayout) {
+    // A path lists the cells of one curve, which may have gaps between its strokes.
     let mut paths = Vec::new();
-    for ((_, parts), (_, color)) in layout.curves.iter().zip(PENS) {
-        paths.push(parts.iter().flat_map(|points| canvas.curve(points, color)).collect::<Vec<_>>());
+    for ((_, strokes), pen) in layout.curves.iter().zip(PENS) {
+        let mut path = Vec::new();
+        for points in strokes {
+            path.extend(canvas.stroke(points, pen.color));
+        }
+        paths.push(path);
     }
+
     match &paths[..] {
         // A lone Braille dot is easy to miss.
-        [path] if path.len() == 1 => canvas.cells[path[0]].0 = '•',
+        [path] if path.len() == 1 => canvas.cells[path[0]].symbol = '•',
         // A single curve needs no letters.
         [_] => {}
-        _ => canvas.add_letters(&paths),
+        _ => {
+            for (path, pen) in paths.iter().zip(PENS) {
+                canvas.add_letters(path, pen);
+            }
+        }
     }
+}
 
-    for (row, cells) in canvas.cells.chunks(columns).enumerate() {
-        let tick = layout.y_ticks.iter().find(|(place, _)| nearest(1.0 - place, rows) == row);
-        let (label, axis) = match tick {
-            Some((_, label)) => (label.as_str(), '┤'),
-            None => ("", '│'),
+/// Writes each row of the canvas after its part of the vertical axis.
+fn write_canvas(out: &mut TextWriter, canvas: &Canvas, layout: &PlotLayout, margin: usize) {
+    for (row, mut cells) in canvas.cells.chunks(canvas.columns).enumerate() {
+        // Places count from the bottom, but rows from the top.
+        let tick =
+            layout.y_ticks.iter().find(|(place, _)| nearest(1.0 - place, canvas.rows) == row);
+        let axis = match tick {
+            Some((_, label)) => format!("{label:>margin$} ┤"),
+            None => format!("{:margin$} │", ""),
         };
 
-        // Drop trailing spaces, and write each run of one style as one span.
-        let end = cells.iter().rposition(|cell| cell.0 != ' ').map_or(0, |last| last + 1);
-        let runs = cells[..end]
-            .chunk_by(|a, b| a.1 == b.1)
-            .map(|run| (run[0].1, run.iter().map(|c| c.0).collect()));
-        out.spans([(DIM, format!("{label:>margin$} {axis}"))].into_iter().chain(runs));
+        // A line must not end in spaces.
+        while let [rest @ .., Cell { symbol: ' ', .. }] = cells {
+            cells = rest;
+        }
+
+        // Each span costs an escape sequence, so neighbours of the same style share one.
+        let mut spans = vec![(DIM, axis)];
+        for run in cells.chunk_by(|one, next| one.style == next.style) {
+            let text = run.iter().map(|cell| cell.symbol).collect();
+            spans.push((run[0].style, text));
+        }
+        out.spans(spans);
     }
-    draw_x_axis(out, layout, x_label, margin, width);
 }
 
 /// Draws the horizontal axis with its ticks and its label. The labels of the vertical axis take
@@ -72,12 +98,15 @@ fn draw_x_axis(
     margin: usize,
     width: usize,
 ) {
-    let columns = width - margin - 2;
+    let left = margin + AXIS_WIDTH;
+    let columns = width - left;
     let mut axis = vec!['─'; columns];
     let mut labels = String::new();
     for (place, label) in &layout.x_ticks {
         let column = nearest(*place, columns);
-        let start = (margin + 2 + column).saturating_sub(label.len() / 2).min(width - label.len());
+        // A label is centred on its tick, unless it would pass the right edge.
+        let centred = (left + column).saturating_sub(label.len() / 2);
+        let start = centred.min(width - label.len());
         // A tick is left out if its label would touch the one before.
         if start > labels.len() {
             axis[column] = '┬';
@@ -92,17 +121,23 @@ fn draw_x_axis(
     }
 }
 
+/// Writes an entry such as `a: offered` for each curve, in columns of equal width.
 fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
-    let names: Vec<_> = layout.curves.iter().map(|(name, _)| clipped(name, width - 3)).collect();
+    let letter_width = "a: ".len();
+    let names: Vec<_> =
+        layout.curves.iter().map(|(name, _)| clipped(name, width - letter_width)).collect();
+    let name_width = widest(&names) + LEGEND_GAP;
+    // The last entry of a line needs no gap.
+    let per_line = (width + LEGEND_GAP) / (letter_width + name_width);
+
     let entries: Vec<_> = names.iter().zip(PENS).collect();
-    let room = widest(&names) + 3;
-    for line in entries.chunks((width + 3) / (room + 3)) {
+    for line in entries.chunks(per_line) {
         let mut spans = Vec::new();
-        for (nth, (name, (letter, color))) in line.iter().enumerate() {
+        for (nth, (name, pen)) in line.iter().enumerate() {
             // The last entry is not padded, so that the line does not end in spaces.
             let is_last = nth + 1 == line.len();
-            let name = pad_str(name, if is_last { 0 } else { room }, Alignment::Left, None);
-            spans.push((color.on_default().bold(), letter.to_string()));
+            let name = pad_str(name, if is_last { 0 } else { name_width }, Alignment::Left, None);
+            spans.push((pen.letter_style(), pen.letter.to_string()));
             spans.push((Style::new(), format!(": {name}")));
         }
         out.spans(spans);
@@ -111,69 +146,135 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
 
 /// Returns a row with a band of `length` columns from `start`, and its label where there is room.
 fn band_label(start: usize, length: usize, label: &str, width: usize) -> String {
-    let shade = |columns| String::from(SHADE).repeat(columns);
+    // Beside the band, a label needs a space. Inside, it needs a space and a shade on each side.
     let left = start - 1;
     let right = width.saturating_sub(start + length + 1);
-    let label = clipped(label, left.max(right).max(length.saturating_sub(4)));
+    let inside = length.saturating_sub(4);
+    let label = clipped(label, left.max(right).max(inside));
+
     let needed = measure_text_width(&label);
     if needed <= right {
-        format!("{:start$}{} {label}", "", shade(length))
+        format!("{:start$}{} {label}", "", shading(length))
     } else if needed <= left {
-        format!("{:indent$}{label} {}", "", shade(length), indent = left - needed)
+        let indent = left - needed;
+        format!("{:indent$}{label} {}", "", shading(length))
     } else {
-        format!("{:start$}{SHADE} {label} {}", "", shade(length.saturating_sub(needed + 3)))
+        let rest = length.saturating_sub(needed + 3);
+        format!("{:start$}{SHADE} {label} {}", "", shading(rest))
     }
+}
+
+fn shading(columns: usize) -> String {
+    String::from(SHADE).repeat(columns)
 }
 
 /// A grid of characters, row by row from the top. Each has two by four dots.
 struct Canvas {
     columns: usize,
     rows: usize,
-    cells: Vec<(char, Style)>,
+    cells: Vec<Cell>,
+}
+
+#[derive(Clone, Copy)]
+struct Cell {
+    symbol: char,
+    style: Style,
+}
+
+/// A position on the canvas, in dots from the top left corner.
+#[derive(Clone, Copy)]
+struct Position {
+    x: f64,
+    y: f64,
 }
 
 impl Canvas {
-    /// Joins points with straight lines, and returns the cells touched.
-    fn curve(&mut self, points: &[(f64, f64)], color: AnsiColor) -> Vec<usize> {
-        // Positions count in dots, from the middle of the first cell to the middle of the last,
-        // where the ticks are.
-        let width = 2.0 * (self.columns - 1) as f64;
-        let height = 4.0 * (self.rows - 1) as f64;
-        let dots: Vec<_> =
-            points.iter().map(|(x, y)| (1.0 + x * width, 2.0 + (1.0 - y) * height)).collect();
+    fn new(columns: usize, rows: usize) -> Canvas {
+        let blank = Cell { symbol: ' ', style: Style::new() };
+        Canvas { columns, rows, cells: vec![blank; columns * rows] }
+    }
 
+    /// Shades some columns from top to bottom.
+    fn shade(&mut self, columns: RangeInclusive<usize>) {
+        for row in self.cells.chunks_mut(self.columns) {
+            row[columns.clone()].fill(Cell { symbol: SHADE, style: DIM });
+        }
+    }
+
+    /// Joins points with straight lines, and returns the cells touched.
+    fn stroke(&mut self, points: &[(f64, f64)], color: AnsiColor) -> Vec<usize> {
         let mut path = Vec::new();
-        // The first point is joined with itself, so a curve of one point is drawn too.
-        for (from, to) in dots.first().into_iter().chain(&dots).zip(&dots) {
-            let steps = (to.0 - from.0).abs().max((to.1 - from.1).abs()).ceil().max(1.0);
-            for part in (1..=steps as usize).map(|step| step as f64 / steps) {
-                let x = (from.0 + part * (to.0 - from.0)) as usize;
-                let y = (from.1 + part * (to.1 - from.1)) as usize;
-                let cell = y / 4 * self.columns + x / 2;
-                // `max` resets spaces and band shading to the empty pattern, but keeps existing
-                // dots.
-                let dots = u32::from(self.cells[cell].0).max(NO_DOTS) | DOTS[y % 4][x % 2];
-                self.cells[cell] = (char::from_u32(dots).unwrap_or(' '), color.on_default());
-                path.push(cell);
+        let mut previous = None;
+        for point in points {
+            let to = self.position(*point);
+            // The first point is joined with itself, so a curve of one point is drawn too.
+            let from = previous.unwrap_or(to);
+            previous = Some(to);
+
+            // One step for each dot in the longer direction leaves no holes.
+            let (dx, dy) = (to.x - from.x, to.y - from.y);
+            let steps = dx.abs().max(dy.abs()).ceil().max(1.0);
+            for step in 1..=steps as usize {
+                let part = step as f64 / steps;
+                let dot = Position { x: from.x + part * dx, y: from.y + part * dy };
+                path.push(self.add_dot(dot, color));
             }
         }
         path.dedup();
         path
     }
 
-    /// Puts letters on each curve, from its end backwards. No letter hides another, so equal curves
+    /// Returns the position of a point. The axes run from the middle of the first cell to the
+    /// middle of the last, where the ticks are.
+    fn position(&self, (x, y): (f64, f64)) -> Position {
+        let width = 2.0 * (self.columns - 1) as f64;
+        let height = 4.0 * (self.rows - 1) as f64;
+        Position { x: 1.0 + x * width, y: 2.0 + (1.0 - y) * height }
+    }
+
+    /// Sets a dot, and returns the index of its cell.
+    fn add_dot(&mut self, dot: Position, color: AnsiColor) -> usize {
+        let (x, y) = (dot.x as usize, dot.y as usize);
+        let index = y / 4 * self.columns + x / 2;
+
+        // A dot replaces a space or a shade, but joins the dots that are there already.
+        let old_dots = match self.cells[index].symbol {
+            ' ' | SHADE => NO_DOTS,
+            pattern => u32::from(pattern),
+        };
+        let dots = old_dots | DOTS[y % 4][x % 2];
+        let symbol = char::from_u32(dots).expect("every Braille pattern is a character");
+        self.cells[index] = Cell { symbol, style: color.on_default() };
+        index
+    }
+
+    /// Puts letters on a curve, from its end backwards. No letter hides another, so equal curves
     /// show all of theirs.
-    fn add_letters(&mut self, paths: &[Vec<usize>]) {
-        for (path, (letter, color)) in paths.iter().zip(PENS) {
-            for stretch in path.rchunks(LETTER_DISTANCE) {
-                if let Some(cell) = stretch.iter().rfind(|cell| !self.cells[**cell].0.is_ascii()) {
-                    self.cells[*cell] = (letter, color.on_default().bold());
-                }
+    fn add_letters(&mut self, path: &[usize], pen: Pen) {
+        for stretch in path.rchunks(LETTER_DISTANCE) {
+            // On a path, only letters are ASCII.
+            let free = stretch.iter().rfind(|index| !self.cells[**index].symbol.is_ascii());
+            if let Some(&index) = free {
+                self.cells[index] = Cell { symbol: pen.letter, style: pen.letter_style() };
             }
         }
     }
 }
 
+/// The letter and the colour of a curve.
+#[derive(Clone, Copy)]
+struct Pen {
+    letter: char,
+    color: AnsiColor,
+}
+
+impl Pen {
+    fn letter_style(self) -> Style {
+        self.color.on_default().bold()
+    }
+}
+
+/// Returns the index of the cell at a `place` from 0 to 1, among so many `cells`.
 fn nearest(place: f64, cells: usize) -> usize {
     (place * (cells - 1) as f64).round() as usize
 }
@@ -183,13 +284,22 @@ const MIN_WIDTH: usize = 30;
 /// Wider curves would look flat.
 const MAX_WIDTH: usize = 100;
 const MIN_ROWS: usize = 12;
+/// The columns of the vertical axis: a space and the line.
+const AXIS_WIDTH: usize = 2;
+/// The columns that each tick of the horizontal axis has for its label.
+const TICK_DISTANCE: usize = 10;
+/// The columns between two entries of the legend.
+const LEGEND_GAP: usize = 3;
 /// Cells from one letter of a curve to the next.
 const LETTER_DISTANCE: usize = 16;
 const SHADE: char = '░';
 const DIM: Style = Style::new().dimmed();
-const PENS: [(char, AnsiColor); 3] =
-    [('a', AnsiColor::Cyan), ('b', AnsiColor::Yellow), ('c', AnsiColor::Green)];
-/// The empty Braille pattern. All other characters of a canvas come before it in Unicode.
+const PENS: [Pen; 3] = [
+    Pen { letter: 'a', color: AnsiColor::Cyan },
+    Pen { letter: 'b', color: AnsiColor::Yellow },
+    Pen { letter: 'c', color: AnsiColor::Green },
+];
+/// The empty Braille pattern.
 const NO_DOTS: u32 = 0x2800;
 /// The bit of each dot, by row and column.
 const DOTS: [[u32; 2]; 4] = [[0x01, 0x08], [0x02, 0x10], [0x04, 0x20], [0x40, 0x80]];

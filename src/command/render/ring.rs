@@ -59,7 +59,10 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
 
     let width = out.style.width.min(TEXT_WIDTH);
     let mut rows = draw_circle(ring, key, width);
-    let walk = key.map(|key| walk_rows(ring, key, width)).unwrap_or_default();
+    let walk = match key {
+        Some(key) => walk_rows(ring, key, width),
+        None => Vec::new(),
+    };
 
     // The list goes beside the circle if there is room, or else below it.
     let left = rows.iter().map(row_width).max().unwrap_or(0) + GAP;

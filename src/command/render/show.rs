@@ -37,11 +37,10 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let label = widest(&labels);
     let widths: Vec<_> = numbers.iter().map(widest).collect();
     for (row, bar) in bars.iter().enumerate() {
-        let cells: String = numbers
-            .iter()
-            .zip(&widths)
-            .map(|(cells, width)| format!("  {:>width$}", cells[row]))
-            .collect();
+        let mut cells = String::new();
+        for (column, width) in numbers.iter().zip(&widths) {
+            cells += &format!("  {:>width$}", column[row]);
+        }
         let line = format!("{:label$}  {bar:room$}{cells}  {}", labels[row], states[row]);
         out.row(line.trim_end());
     }
@@ -146,40 +145,44 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
     }
 
     let newest = copies.iter().filter_map(|copy| copy.version).max();
-    let rows = copies.iter().enumerate().map(
-        |(nth, ReplicaCopy { node, state, value, version, intent })| {
-            let holds = match (state, value) {
-                (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
-                (CopyState::Deleted, _) if intent.is_some() => "(nothing)".to_owned(),
-                (CopyState::Deleted, _) => "(deleted: a tombstone)".to_owned(),
-                (CopyState::Expired, _) => "(expired)".to_owned(),
-                (CopyState::Arriving, _) => "(a write is on its way)".to_owned(),
-                (CopyState::Unknown, _) => "(cannot be read: down or failed)".to_owned(),
-                (CopyState::Stored | CopyState::Missing, _) => "(nothing)".to_owned(),
-            };
-
-            let mut remarks = Vec::new();
-            if nth == 0 {
-                remarks.push("primary".to_owned());
-            }
-            // `None` is less than any version, so a replica that lacks the key is out of date too.
-            if !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest {
-                remarks.push("out of date".to_owned());
-            }
-            match intent {
-                Some(Some(new)) => {
-                    remarks.push(format!("intent to put {}", escape::abbreviated(new)))
-                }
-                Some(None) => remarks.push("intent to delete".to_owned()),
-                None => {}
-            }
-            if verbose && let Some(version) = version {
-                remarks.push(format!("version {version}"));
-            }
-            [node.clone(), holds, remarks.join(", ")]
-        },
-    );
+    let mut rows = Vec::new();
+    for (nth, copy) in copies.iter().enumerate() {
+        let mut remarks = Vec::new();
+        if nth == 0 {
+            remarks.push("primary".to_owned());
+        }
+        // `None` is less than any version, so a replica that lacks the key is out of date too.
+        let is_settled = !matches!(copy.state, CopyState::Arriving | CopyState::Unknown);
+        if is_settled && copy.version < newest {
+            remarks.push("out of date".to_owned());
+        }
+        match &copy.intent {
+            Some(Some(new)) => remarks.push(format!("intent to put {}", escape::abbreviated(new))),
+            Some(None) => remarks.push("intent to delete".to_owned()),
+            None => {}
+        }
+        if verbose && let Some(version) = copy.version {
+            remarks.push(format!("version {version}"));
+        }
+        rows.push([copy.node.clone(), content(copy), remarks.join(", ")]);
+    }
     out.table(["node", "holds", ""], 3, rows);
+}
+
+/// Returns the value of a copy, or the reason why it has none.
+fn content(copy: &ReplicaCopy) -> String {
+    if let Some(value) = &copy.value {
+        return escape::abbreviated(escape::word(value).as_bytes());
+    }
+    let reason = match copy.state {
+        CopyState::Deleted if copy.intent.is_some() => "(nothing)",
+        CopyState::Deleted => "(deleted: a tombstone)",
+        CopyState::Expired => "(expired)",
+        CopyState::Arriving => "(a write is on its way)",
+        CopyState::Unknown => "(cannot be read: down or failed)",
+        CopyState::Stored | CopyState::Missing => "(nothing)",
+    };
+    reason.to_owned()
 }
 
 const PRIMARY: &str = "█";

@@ -39,7 +39,8 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         bytes(size.bytes)
     ));
 
-    let row = |(record, is_obsolete): &(LogRecord, bool)| {
+    let mut rows = Vec::new();
+    for (record, is_obsolete) in &report.tail {
         let mut remarks = Vec::new();
         if *is_obsolete {
             remarks.push("obsolete");
@@ -47,9 +48,9 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         if record.sequence() > progress.synced {
             remarks.push(durability(progress, record.sequence()));
         }
-        record_row(record, remarks.join(", "))
-    };
-    list(out, report.tail.iter().map(row).collect());
+        rows.push(record_row(record, remarks.join(", ")));
+    }
+    list(out, rows);
     if report.hidden > 0 {
         out.dim(&format!(
             "`log {node} --all` also shows {}.",
@@ -211,33 +212,45 @@ pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
 
 fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &CacheReport) {
     let Some(oldest) = oldest else { return };
-    let row = |rank: usize, CachedValue { key, value, is_expired }: &CachedValue| {
-        let remark = match rank {
-            1 => "most recently used",
-            _ if rank == stats.entries => "least recently used",
-            _ => "",
-        };
-        let value = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
-        let key = key_word(key);
-        let content =
-            if *is_expired { format!("{key} (expired)") } else { format!("{key} = {value}") };
-        Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
-    };
+    let mut rows = Vec::new();
+    for (index, value) in newest.iter().enumerate() {
+        rows.push(value_row(value, index + 1, stats.entries));
+    }
 
-    let mut rows: Vec<_> = (1..).zip(newest).map(|(rank, value)| row(rank, value)).collect();
+    // The oldest value is always listed, because it is the next to be evicted.
     let hidden = stats.entries.saturating_sub(rows.len());
     if hidden > 1 {
         let content = format!("and {} more", grouped(hidden as u64 - 1));
         rows.push(Row { number: String::new(), content, remark: String::new(), is_dim: true });
     }
     if hidden > 0 {
-        rows.push(row(stats.entries, oldest));
+        rows.push(value_row(oldest, stats.entries, stats.entries));
     }
     list(out, rows);
 
     if stats.entries >= stats.limit.capacity() {
         out.line(&format!("The cache is full, so {} will be evicted next.", key_word(&oldest.key)));
     }
+}
+
+/// Formats the value with this `rank` among a cache's `entries`. The newest has rank 1.
+fn value_row(cached: &CachedValue, rank: usize, entries: usize) -> Row {
+    let key = key_word(&cached.key);
+    let content = if cached.is_expired {
+        format!("{key} (expired)")
+    } else if cached.value.is_empty() {
+        format!("{key} = \"\"")
+    } else {
+        format!("{key} = {}", escape::abbreviated(&cached.value))
+    };
+    let remark = if rank == 1 {
+        "most recently used"
+    } else if rank == entries {
+        "least recently used"
+    } else {
+        ""
+    };
+    Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
 }
 
 /// Returns a key as it can be typed, or its beginning if it is long.
@@ -248,20 +261,17 @@ fn key_word(key: &Key) -> String {
 /// Adds rows in three columns. The content is cut, so that the remark fits into the window.
 fn list(out: &mut TextWriter, rows: Vec<Row>) {
     let number_width = widest(rows.iter().map(|row| &row.number)).max(MIN_NUMBER_WIDTH);
-    let room = out
-        .style
-        .width
-        .saturating_sub(number_width + widest(rows.iter().map(|row| &row.remark)) + 4);
+    let remark_width = widest(rows.iter().map(|row| &row.remark));
+    let room = out.style.width.saturating_sub(number_width + remark_width + 4);
     let content_width =
         widest(rows.iter().map(|row| &row.content)).min(room.max(MIN_CONTENT_WIDTH));
+
     for Row { number, content, remark, is_dim } in rows {
         let content = clipped(&content, content_width);
         let content = pad_str(&content, content_width, Alignment::Left, None);
         let line = format!("{number:>number_width$}  {content}  {remark}");
-        out.spans([(
-            if is_dim { Style::new().dimmed() } else { Style::new() },
-            line.trim_end().to_owned(),
-        )]);
+        let style = if is_dim { Style::new().dimmed() } else { Style::new() };
+        out.spans([(style, line.trim_end().to_owned())]);
     }
 }
 
@@ -280,9 +290,10 @@ pub(super) fn traced(
             CacheResult::Uncacheable => "miss, because an update always reads from the log",
             CacheResult::NoValue => "miss, and there is no value to cache",
         };
-        let evicted = evicted
-            .as_ref()
-            .map_or(String::new(), |key| format!(", which evicted {}", key_word(key)));
+        let evicted = match evicted {
+            Some(key) => format!(", which evicted {}", key_word(key)),
+            None => String::new(),
+        };
         out.line(&format!("{node} cache: {what}{evicted}"));
     }
 

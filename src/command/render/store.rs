@@ -42,33 +42,31 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
 }
 
 fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
-    let row = |node: &ServerReport| {
-        row(
-            node,
-            vec![Figure::words("address", "address", &node.address)],
-            &["tokens", "faults", "owns", "host_id"],
-        )
-    };
+    let mut rows = Vec::new();
+    for node in nodes {
+        let known = vec![Figure::words("address", "address", &node.address)];
+        rows.push(row(node, known, &["tokens", "faults", "owns", "host_id"]));
+    }
+
     let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let headline = format!("{store}: {up} of {} up", plural(nodes.len(), "node"));
     let remark = "The address of an unproven node may lead to another server from here, so kvsim \
                   sends it no keys.";
     let has_unproven = nodes.iter().any(|node| node.state == NodeState::Unproven);
     let remarks = if has_unproven { vec![remark.to_owned()] } else { Vec::new() };
-    Findings { remarks, ..table(headline, nodes.iter().map(row).collect()) }
+    Findings { remarks, ..table(headline, rows) }
 }
 
 fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
-    let row = |node: &ServerReport| {
-        let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
-            Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
-        };
+    let mut rows = Vec::new();
+    for node in nodes {
         let known = vec![
-            figure("keys", "copies", node.keys, grouped),
-            figure("bytes", *size_name, node.bytes, bytes),
+            Figure::new("keys", "copies", node.keys, node.keys.map_or("?".to_owned(), grouped)),
+            Figure::new("bytes", size_name, node.bytes, node.bytes.map_or("?".to_owned(), bytes)),
         ];
-        row(node, known, &["primaries", "share", "cache_hits", "cache_misses", "log_bytes"])
-    };
+        let unknown = ["primaries", "share", "cache_hits", "cache_misses", "log_bytes"];
+        rows.push(row(node, known, &unknown));
+    }
 
     let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
     let copies = if told.is_empty() { None } else { Some(told.iter().sum::<u64>()) };
@@ -78,7 +76,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     };
     let fields =
         with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
-    Findings { fields, ..table(headline, nodes.iter().map(row).collect()) }
+    Findings { fields, ..table(headline, rows) }
 }
 
 /// Returns the name, the state and the role of a node, then the `known` figures. Only JSON has the
@@ -174,6 +172,7 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
     Findings { remarks, ..line(format!("Node {verb}: {node}"), fields) }
 }
 
+/// Returns the `known` field, and a null for each of the `unknown` ones.
 fn with_unknown(
     known: (&'static str, Value),
     unknown: &[&'static str],

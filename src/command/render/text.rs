@@ -368,10 +368,10 @@ fn exists(out: &mut TextWriter, read: &ReadReport) {
 
 /// Writes one key of `mget`, and returns how long its read took.
 fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
-    let value = read
-        .value
-        .as_ref()
-        .map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
+    let value = match &read.value {
+        Some(value) => format!("= {}", escape::escaped(value)),
+        None => "(nil)".to_owned(),
+    };
     out.line(&format!("{} {value}", escape::word(&read.key)));
     metrics::read_anomalies(out, read);
     read.took.into()

@@ -24,12 +24,14 @@ pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
             }
         }
         TransactionResponse::Accessed { accesses, is_quiet: true, .. } => {
-            accesses.iter().for_each(|access| out.value(access.value.as_deref()));
+            for access in accesses {
+                out.value(access.value.as_deref());
+            }
         }
         TransactionResponse::Accessed { name, accesses, .. } => {
-            accesses
-                .iter()
-                .for_each(|access| out.line(&format!("[{name}] {}", access_line(access))));
+            for access in accesses {
+                out.line(&format!("[{name}] {}", access_line(access)));
+            }
         }
         TransactionResponse::Committed { name, reads, writes, took, current } => {
             out.line(&format!("[{name}] COMMIT"));

@@ -69,18 +69,17 @@ fn why_undecided(verdict: &Verdict) -> String {
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = (inexpressible_keys.len() + shared_keys.len()) as u64;
     let rest = if verdict.observations > 0 { ", and the rest is linearizable" } else { "" };
-    match verdict {
-        _ if *is_full => format!("the history is full, and lacks the last requests{rest}"),
-        _ if left_out > 0 => {
-            format!(
-                "{} of {} could not be judged{rest}",
-                grouped(left_out),
-                counted(left_out + verdict.keys, "key")
-            )
-        }
-        Verdict { keys: 0, .. } => "the history has no operations".to_owned(),
-        Verdict { done: 0, .. } => "no operation succeeded".to_owned(),
-        _ => "no read succeeded, so nothing shows what the store has kept".to_owned(),
+    if *is_full {
+        format!("the history is full, and lacks the last requests{rest}")
+    } else if left_out > 0 {
+        let all = counted(left_out + verdict.keys, "key");
+        format!("{} of {all} could not be judged{rest}", grouped(left_out))
+    } else if verdict.keys == 0 {
+        "the history has no operations".to_owned()
+    } else if verdict.done == 0 {
+        "no operation succeeded".to_owned()
+    } else {
+        "no read succeeded, so nothing shows what the store has kept".to_owned()
     }
 }
 
@@ -136,20 +135,20 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
         ));
     }
 
+    let mut absent = Vec::new();
+    if lost_writes == 0 && unchecked_writes == 0 {
+        absent.push("no lost writes");
+    } else if lost_writes == 0 && unchecked_writes < acknowledged {
+        absent.push("no losses among the checked writes");
+    }
     // A key that was not read may hide any loss.
-    let kinds = [
-        (lost_writes == 0 && unchecked_writes == 0, "lost writes"),
-        (
-            lost_writes == 0 && (1..acknowledged).contains(&unchecked_writes),
-            "losses among the checked writes",
-        ),
-        (vanished_values == 0 && unread_keys == 0, "vanished values"),
-        (stale_reads == 0, "stale reads"),
-    ];
-    let absent: Vec<_> =
-        kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind).collect();
+    if vanished_values == 0 && unread_keys == 0 {
+        absent.push("no vanished values");
+    }
+    if stale_reads == 0 {
+        absent.push("no stale reads");
+    }
     if !absent.is_empty() {
-        let absent: Vec<String> = absent.iter().map(|kind| format!("no {kind}")).collect();
         out.dim(&format!("Found {}.", list(&absent)));
     }
 }
@@ -177,7 +176,8 @@ impl ProofDiagram<'_> {
             }
         };
 
-        // Long proofs consist mostly of indeterminate writes, so drop those first.
+        // Long proofs consist mostly of indeterminate writes, so drop those first. Within each
+        // kind, the last operations are kept.
         let mut rows: Vec<&RecordedOp> = operations.iter().rev().collect();
         rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
@@ -207,36 +207,28 @@ fn violation(out: &mut TextWriter, violation: &Proof) {
 
 /// Draws each operation as a bar from start to end. The axis shows order, not duration.
 fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
-    let ProofDiagram { rows: operations, ticks, .. } = proof;
-    let column = |title: &str, cell: fn(&RecordedOp) -> String| -> Vec<String> {
-        std::iter::once(title.to_owned()).chain(operations.iter().copied().map(cell)).collect()
-    };
-    let lines = column("line", |operation| operation.line.to_string());
-    let clients = column("client", |operation| operation.client.to_string());
-    let actions = column("operation", operation_label);
+    // The first row has the titles.
+    let mut lines = vec!["line".to_owned()];
+    let mut clients = vec!["client".to_owned()];
+    let mut actions = vec!["operation".to_owned()];
+    for operation in &proof.rows {
+        lines.push(operation.line.to_string());
+        clients.push(operation.client.to_string());
+        actions.push(operation_label(operation));
+    }
     let [line_width, client_width, action_width] = [&lines, &clients, &actions].map(widest);
 
     let width = out.style.width.min(TEXT_WIDTH);
     let beside = width.saturating_sub(line_width + client_width + action_width + 6);
     // In a narrow window each bar gets a line of its own.
-    let fits_beside = beside >= ticks.len().max(AXIS.chars().count());
-    let step = (if fits_beside { beside } else { width } / ticks.len()).clamp(1, MAX_STEP);
-    let place = |tick: u64| step * proof.column(tick);
+    let ticks = proof.ticks.len();
+    let fits_beside = beside >= ticks.max(AXIS.chars().count());
+    let bar_width = if fits_beside { beside } else { width };
+    let step = (bar_width / ticks).clamp(1, MAX_STEP);
+    let mut bars = vec![AXIS.to_owned()];
+    bars.extend(proof.rows.iter().map(|operation| bar(proof, operation, step)));
 
-    let bar = |operation: &RecordedOp| {
-        let start = place(operation.start.tick);
-        let bar = match (operation.outcome, place(operation.end.tick) - start) {
-            // It may take effect at any later time.
-            (OpStatus::Indeterminate, _) => {
-                format!("├{}", "┄".repeat(step * ticks.len() - start - 1))
-            }
-            (_, 0) => "│".to_owned(),
-            (_, length) => format!("├{}┤", "─".repeat(length - 1)),
-        };
-        " ".repeat(start) + &bar
-    };
-    let bars = std::iter::once(AXIS.to_owned()).chain(operations.iter().copied().map(bar));
-    for (row, bar) in bars.enumerate() {
+    for (row, bar) in bars.iter().enumerate() {
         let action = pad_str(&actions[row], action_width, Alignment::Left, None);
         let label =
             format!("{:>line_width$}  {:>client_width$}  {action}", lines[row], clients[row]);
@@ -244,9 +236,25 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
             out.row(&format!("{label}  {bar}"));
         } else {
             out.row(label.trim_end());
-            out.row(&bar);
+            out.row(bar);
         }
     }
+}
+
+/// Draws an operation on an axis whose ticks are `step` columns apart.
+fn bar(proof: &ProofDiagram, operation: &RecordedOp, step: usize) -> String {
+    let start = step * proof.column(operation.start.tick);
+    let end = step * proof.column(operation.end.tick);
+    let bar = if operation.outcome == OpStatus::Indeterminate {
+        // It may take effect at any later time.
+        let axis_end = step * proof.ticks.len();
+        format!("├{}", "┄".repeat(axis_end - start - 1))
+    } else if end == start {
+        "│".to_owned()
+    } else {
+        format!("├{}┤", "─".repeat(end - start - 1))
+    };
+    " ".repeat(start) + &bar
 }
 
 /// Returns a label such as `write red (failed)`.
@@ -309,12 +317,10 @@ mod tests {
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width: 40 });
         text(&mut out, &verdict);
         let printed = String::from_utf8(out.into_bytes()).unwrap();
+
         assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
-        assert!(
-            ["write 7", "read 1", "read 7", "Only 12 of them"]
-                .iter()
-                .all(|part| printed.contains(part)),
-            "{printed}"
-        );
+        for part in ["write 7", "read 1", "read 7", "Only 12 of them"] {
+            assert!(printed.contains(part), "{printed}");
+        }
     }
 }

@@ -10,6 +10,7 @@ fn header_sets_cluster_options() {
         std::fs::write(&path, text).unwrap();
         from_file(&path, &FileAccess::Any).map(|header| header.cluster)
     };
+
     let five = ClusterFlags {
         nodes: NodesFlag { value: Some(5) },
         seed: SeedFlag { value: Some(7) },
@@ -24,6 +25,7 @@ fn header_sets_cluster_options() {
         Ok(ClusterFlags::default()),
         "only comments stand before it"
     );
+
     for (flags, said) in [
         ("--data-dir x", "does not take '--data-dir'"),
         ("--recover prefix", "does not take '--recover'"),
@@ -40,6 +42,7 @@ fn header_sets_cluster_options() {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
+
     assert_eq!(from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ScriptHeader::default()));
 }
 

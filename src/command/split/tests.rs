@@ -114,6 +114,7 @@ fn bad_quotes_reject_whole_line() {
     assert!(cut(r#"put a "x\"#).contains("is not closed"));
     assert!(cut(r#"put a "x"y"#).contains("text follows a closing double quote"));
     assert_eq!(cut(r#"put a "x";get a"#), "[put][a][x] ; [get][a]");
+
     assert!(is_open(b"put a \"x\ny"));
     assert!(!is_open(b"put a x"));
     assert!(!is_open(b"put a \"x\"y"), "more lines would not mend it");
@@ -126,11 +127,13 @@ fn oversized_lines_are_rejected() {
         statements(many.as_bytes()),
         Err(UsageError::TooManyWords { max: MAX_WORDS })
     ));
+
     let fits = "a ".repeat(MAX_WORDS);
     assert_eq!(
         statements(fits.as_bytes()).unwrap().next().unwrap().unwrap().words.len(),
         MAX_WORDS
     );
+
     let long = vec![b'a'; 100 << 20];
     assert!(matches!(statements(&long), Err(UsageError::LineTooLong { max: MAX_LINE })));
     assert_eq!(statements(&vec![b';'; 1 << 20]).unwrap().count(), 0);

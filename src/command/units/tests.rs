@@ -15,6 +15,7 @@ fn parses_durations() {
         ("2d", 172_800_000_000),
         ("36500d", MAX_DURATION.as_micros()),
     ];
+
     for (text, micros) in read {
         assert_eq!(duration(text), Some(Duration::from_micros(micros)), "{text}");
     }
@@ -46,6 +47,7 @@ fn invalid_durations_are_rejected() {
         "٣s",
         &long,
     ];
+
     for text in refused {
         assert_eq!(duration(text), None, "{}", &text[..text.len().min(40)]);
     }
@@ -76,6 +78,7 @@ fn parses_sizes() {
         ("1000000000000000000000000000000", None),
         ("18446744073709551615GiB", None),
     ];
+
     for (text, bytes) in read {
         assert_eq!(size(text), bytes, "{text}");
     }

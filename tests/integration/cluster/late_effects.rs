@@ -3,7 +3,7 @@
 
 use kvsim::Cluster;
 use kvsim::command::split::statements;
-use kvsim::command::{Response, execute, parse};
+use kvsim::command::{CommandBackend, Response, execute, parse};
 use kvsim::simulator::{Diagnostic, Error, OpReport};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, KeyRequest, OpenTransactions, Scanned};
@@ -92,6 +92,7 @@ fn late_write_replaces_no_newer_one() {
 fn prompt_keeps_the_last_indeterminate_commits() {
     let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
     prompt.cluster.pause("node1").unwrap();
+
     for name in ["t20".to_owned()].into_iter().chain((2..=17).map(|number| format!("t{number}"))) {
         assert!(
             prompt
@@ -101,6 +102,7 @@ fn prompt_keeps_the_last_indeterminate_commits() {
         );
     }
     prompt.end_fault();
+
     // A new transaction takes a kept name only if the user asks for that.
     prompt.run("begin; abort; begin; abort; begin t3; abort").unwrap();
     let is_kept = ["t20", "t2", "t3", "t17"]
@@ -239,6 +241,8 @@ impl Prompt {
         }
     }
 }
+
+impl CommandBackend for Prompt {}
 
 impl Backend for Prompt {
     type Pending = <Cluster as Backend>::Pending;

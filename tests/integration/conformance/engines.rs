@@ -106,7 +106,7 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
 }
 
 /// Starts another store than kvsim. Its own nodes would be processes of this test's program.
-fn start(kind: EngineKind) -> impl Backend {
+fn start(kind: EngineKind) -> impl CommandBackend {
     let settings = EngineSettings {
         timeout: kvsim_core::types::Duration::from_secs(20),
         ..EngineSettings::default()

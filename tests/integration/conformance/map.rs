@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::command::CommandBackend;
 use kvsim::simulator::{Error, OpReport, ReadReport, WriteReport};
 use kvsim_core::types::Key;
 use kvsim_sim::api::{Backend, KeyAction, KeyRequest, Scanned};
 
 #[derive(Default)]
 pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
+
+impl CommandBackend for MapBackend {}
 
 impl Backend for MapBackend {
     type Pending = OpReport;

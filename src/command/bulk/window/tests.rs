@@ -31,6 +31,8 @@ impl Backend for BatchSizes {
     }
 }
 
+impl CommandBackend for BatchSizes {}
+
 /// Puts one key for each letter, and returns the sizes of the batches.
 fn batch_sizes(keys: &str, value_bytes: usize) -> Vec<usize> {
     let mut backend = BatchSizes::default();

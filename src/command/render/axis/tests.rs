@@ -35,9 +35,11 @@ fn extreme_values_get_distinct_ticks() {
         {
             let curves = [(String::new(), vec![(a, a), (b, b)])];
             let layout = PlotLayout::new(scale, &curves, &[], steps);
+
             for ticks in [&layout.x_ticks, &layout.y_ticks] {
                 assert!((2..=10).contains(&ticks.len()), "{a} {b} {layout:?}");
-                assert!(ticks.is_sorted_by(|a, b| a.0 < b.0 && a.1 != b.1), "{a} {b} {layout:?}");
+                assert!(ticks.is_sorted_by(|a, b| a.0 < b.0), "{a} {b} {layout:?}");
+                assert!(ticks.windows(2).all(|pair| pair[0].1 != pair[1].1), "{a} {b} {layout:?}");
             }
             assert!(
                 layout.curves[0].1.iter().flatten().all(|(x, y)| (x + y).is_finite()),

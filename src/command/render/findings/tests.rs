@@ -44,6 +44,7 @@ fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])]) -> Plot {
 fn long_answer_ends_with_its_headline_on_a_terminal() {
     let headlines = |plot, style| shown(Some(table()), plot, style).matches("The answer.").count();
     let plot = Some(lines(Scale::Linear, &[]));
+
     assert_eq!(headlines(None, terminal(80)), 1);
     assert_eq!(headlines(plot.clone(), terminal(80)), 2);
     assert_eq!(headlines(plot, TextStyle::default()), 1);
@@ -69,6 +70,7 @@ fn curves_are_drawn() {
     let curves = [("slow", &slow[..]), ("fast", &fast), ("as fast", &fast)];
     let step = [(0.0, 0.0), (1.0, 0.2), (1.0, 1.0), (3.0, 1.0)];
     let plots = [(lines(Scale::Log, &curves), 80), (lines(Scale::Linear, &[("lost", &step)]), 40)];
+
     let all = plots.map(|(plot, width)| shown(None, Some(plot), terminal(width)));
     insta::assert_snapshot!(all.join("\n"));
 }
@@ -83,6 +85,7 @@ fn degenerate_plots_fit_and_are_escaped() {
             plots.push(lines(scale, &[(label, &[(value, value)])]));
             plots.push(lines(scale, &[(label, &[]), ("", &[(0.0, value), (2.0, value)])]));
         }
+
         for (plot, width) in plots.iter().flat_map(|plot| [(plot, 0), (plot, 40), (plot, 80)]) {
             let text = shown(None, Some(plot.clone()), terminal(width));
             assert!(widest(text.lines()) <= width.max(30), "{text}");
@@ -96,6 +99,7 @@ fn color_does_not_change_text() {
     let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])]);
     let [plain, colored] = [false, true]
         .map(|color| shown(Some(table()), Some(plot.clone()), TextStyle { color, ..terminal(80) }));
+
     assert!(colored.contains("\x1b[33mb"), "{colored}");
     assert_eq!(anstream::adapter::strip_str(&colored).to_string(), plain);
 }

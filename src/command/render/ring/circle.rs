@@ -80,7 +80,7 @@ fn place(mut marks: Vec<Mark>) -> [Option<Mark>; SLOTS] {
 fn nearest_slot(hash: u64) -> usize {
     let degrees = ((u128::from(hash) * 360) >> 64) as u32;
     let angle = |slot: usize| 180 * (slot / ROWS) as u32 + OUTLINE[slot % ROWS].1;
-    (0..SLOTS).min_by_key(|slot| angle(*slot).abs_diff(degrees)).unwrap_or(0)
+    (0..SLOTS).min_by_key(|slot| angle(*slot).abs_diff(degrees)).expect("a circle has slots")
 }
 
 /// For each row, its indentation, and the angle of its right end in degrees from the top.
