@@ -1,4 +1,4 @@
-//! Calls of the embedded library: three servers, three copies, quorum reads and writes, values of
+//! Calls of the embedded library: three servers, three replicas, quorum reads and writes, values of
 //! 100 bytes.
 
 use std::hint::black_box;

@@ -287,6 +287,7 @@ mod tests {
             };
             throughput_of(6, &run)
         };
+
         assert_eq!(
             headline(2_000, 0.99),
             "6 simulated nodes serve about 2,000 requests per second."

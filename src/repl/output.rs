@@ -229,7 +229,9 @@ impl Printer {
                     "{}\n",
                     serde_json::json!({ "command": "load", "done": false, "lines": records })
                 );
-                return drop(self.notes.write_all(progress.as_bytes()));
+                // A closed stream for notes does not end the session.
+                let _ = self.notes.write_all(progress.as_bytes());
+                return;
             }
             Milestone::Loaded { read, size: all, .. } => (read, all, of(bytes(read), bytes(all))),
             Milestone::Filled(done, all)
@@ -393,8 +395,11 @@ mod tests {
             printer.answer("keys", &keys).unwrap();
             std::fs::read_to_string(file.path()).unwrap()
         };
+
         let (whole, cut) = (print(true, false), print(true, true));
-        assert!(whole.starts_with(&cut) && cut.ends_with("apple\n") && cut.len() < whole.len() / 2);
+        assert!(whole.starts_with(&cut));
+        assert!(cut.ends_with("apple\n"));
+        assert!(cut.len() < whole.len() / 2);
         assert_eq!(print(false, true), print(false, false));
     }
 }

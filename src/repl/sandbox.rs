@@ -45,7 +45,8 @@ pub(crate) fn demo(
             Ok(SessionStatus::Done)
         }
         Err(CommandError::Output(error)) => Err(ReplError::Demo(error)),
-        played => Ok(played.map(|()| SessionStatus::Done)?),
+        Err(error) => Err(error.into()),
+        Ok(()) => Ok(SessionStatus::Done),
     }
 }
 
@@ -78,13 +79,8 @@ pub(crate) fn lesson(
     if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "`kvsim guide lessons` describes the format";
-        return Err(CommandError::file(
-            &file_name(Path::new(name)),
-            problem,
-            "nothing was graded",
-            remedy,
-        )
-        .into());
+        let file = file_name(Path::new(name));
+        return Err(CommandError::file(&file, problem, "nothing was graded", remedy).into());
     }
 
     let script = Script::open(answer, options.trusts_scripts)?;

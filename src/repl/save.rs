@@ -33,7 +33,18 @@ pub struct SavedScript {
 /// A file that has been checked and may be written.
 pub struct SaveTarget {
     path: PathBuf,
+    format: FileFormat,
     may_replace: bool,
+}
+
+/// The format that a file's extension selects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileFormat {
+    Page,
+    Script,
+    Picture,
+    Edn,
+    JsonLines,
 }
 
 impl SaveTarget {
@@ -44,11 +55,11 @@ impl SaveTarget {
         remedy: &'static str,
         confirm: impl FnOnce(&str) -> bool,
     ) -> Result<Self, CommandError> {
-        if !["html", "kvsim", "jsonl", "svg", "edn"].contains(&&*extension(path)) {
+        let Some(format) = FileFormat::from_path(path) else {
             let endings = "use the extension .html (a page), .kvsim (the commands), .svg (a \
                            picture), or .edn or .jsonl (the history)";
             return Err(not_written(path, "unknown file extension", endings));
-        }
+        };
 
         // Check writability up front, before doing the work.
         if let Err(error) = tempfile::tempfile_in(parent(path)) {
@@ -61,7 +72,7 @@ impl SaveTarget {
         if exists && !confirm(&format!("Overwrite {}? [y/N] ", escape::path(path))) {
             return Err(not_written(path, "the file exists", remedy));
         }
-        Ok(SaveTarget { path: path.to_owned(), may_replace: exists })
+        Ok(SaveTarget { path: path.to_owned(), format, may_replace: exists })
     }
 
     /// Checks the program's `--save`, before the run. Asks on a terminal if the file exists.
@@ -72,7 +83,7 @@ impl SaveTarget {
 
     /// Refuses the formats that only a simulated session has.
     pub fn check_for_engine(&self) -> Result<(), CommandError> {
-        if ["edn", "jsonl", "html"].contains(&&*extension(&self.path)) {
+        if self.is_history() || self.format == FileFormat::Page {
             return Ok(());
         }
         let endings = "use the extension .edn or .jsonl (the history), or .html (its verdict)";
@@ -85,11 +96,11 @@ impl SaveTarget {
 
     /// Returns true if the name asks for the history.
     pub fn is_history(&self) -> bool {
-        ["edn", "jsonl"].contains(&&*extension(&self.path))
+        matches!(self.format, FileFormat::Edn | FileFormat::JsonLines)
     }
 
     pub fn is_script(&self) -> bool {
-        extension(&self.path) == "kvsim"
+        self.format == FileFormat::Script
     }
 
     pub fn write_script(
@@ -109,25 +120,22 @@ impl SaveTarget {
         self.check_for_engine()?;
         let notes = verdict::caveats(recorded);
         if recorded.operations.is_empty() {
-            let problem = notes
-                .iter()
-                .fold("the history is empty".to_owned(), |text, note| format!("{text}; {note}"));
-            return Err(not_written(
-                &self.path,
-                &problem,
-                "`put` and `get` some new keys, or run `clients`",
-            ));
+            let mut problem = "the history is empty".to_owned();
+            for note in &notes {
+                problem.push_str("; ");
+                problem.push_str(note);
+            }
+            let remedy = "`put` and `get` some new keys, or run `clients`";
+            return Err(not_written(&self.path, &problem, remedy));
         }
-        let format = match &*extension(&self.path) {
-            "html" => {
-                let page = FindingsPage::from_verdict(
-                    &format!("kvsim> check  # on {store}"),
-                    recorded,
-                    &notes,
-                );
+
+        let format = match self.format {
+            FileFormat::Page => {
+                let command = format!("kvsim> check  # on {store}");
+                let page = FindingsPage::from_verdict(&command, recorded, &notes);
                 return self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![]);
             }
-            "edn" => HistoryFormat::Edn,
+            FileFormat::Edn => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
         };
         let hint = "It has the history of what the clients saw, in Jepsen's format.";
@@ -136,7 +144,7 @@ impl SaveTarget {
 
     /// Like [`SaveTarget::from_flag`], for a benchmark curve.
     pub fn for_findings(path: &Path) -> Result<SaveTarget, CommandError> {
-        if !["html", "svg"].contains(&&*extension(path)) {
+        if !matches!(FileFormat::from_path(path), Some(FileFormat::Page | FileFormat::Picture)) {
             let endings = "use the extension .html (a page) or .svg (a picture)";
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
@@ -148,32 +156,23 @@ impl SaveTarget {
         &self,
         SessionExport { recordings, script, svg }: SessionExport,
     ) -> Result<Response, CommandError> {
-        match &*extension(&self.path) {
-            _ if self.is_history() => {
+        match self.format {
+            FileFormat::Edn | FileFormat::JsonLines => {
                 Err(not_written(&self.path, "this run has no history", "save it as .html"))
             }
-            "svg" => self.write_text(
-                &svg,
-                "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain` or \
-                 `clients` plot.",
-                vec![],
-            ),
-            "kvsim" => self.write_script(
-                script.map_err(|why| not_written(&self.path, why, "save it as .html"))?,
-            ),
-            _ => {
-                let mut events = recordings
-                    .iter()
-                    .flat_map(|recording| &recording.events)
-                    .map(|timed| &timed.event);
-                let has_solutions = events.any(|event| {
-                    matches!(
-                        event,
-                        RecordedEvent::Exercise { solution, .. } if !solution.is_empty()
-                    )
-                });
+            FileFormat::Picture => {
+                let hint = "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain` \
+                            or `clients` plot.";
+                self.write_text(&svg, hint, vec![])
+            }
+            FileFormat::Script => {
+                let script =
+                    script.map_err(|why| not_written(&self.path, why, "save it as .html"))?;
+                self.write_script(script)
+            }
+            FileFormat::Page => {
                 let mut notes = Vec::new();
-                if has_solutions {
+                if recordings.iter().any(has_solutions) {
                     notes.push(
                         "the page has the solutions; for homework, remove the `# solution:` lines"
                             .to_owned(),
@@ -191,8 +190,8 @@ impl SaveTarget {
         command: &str,
         findings: &Findings,
     ) -> Result<Response, CommandError> {
-        let (text, hint) = match &*extension(&self.path) {
-            "svg" => (
+        let (text, hint) = match self.format {
+            FileFormat::Picture => (
                 svg::plots(&findings.headline, findings.plot.as_slice()),
                 "It shows the plot. A .html file also has the table.",
             ),
@@ -240,6 +239,27 @@ impl SaveTarget {
     }
 }
 
+impl FileFormat {
+    /// Returns `None` if the extension is missing or unknown.
+    fn from_path(path: &Path) -> Option<FileFormat> {
+        match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
+            "html" => Some(FileFormat::Page),
+            "kvsim" => Some(FileFormat::Script),
+            "svg" => Some(FileFormat::Picture),
+            "edn" => Some(FileFormat::Edn),
+            "jsonl" => Some(FileFormat::JsonLines),
+            _ => None,
+        }
+    }
+}
+
+fn has_solutions(recording: &Recording) -> bool {
+    recording.events.iter().any(|timed| match &timed.event {
+        RecordedEvent::Exercise { solution, .. } => !solution.is_empty(),
+        _ => false,
+    })
+}
+
 /// Rejects a new file inside a data directory, because kvsim refuses to open a directory with
 /// unknown files.
 pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), CommandError> {
@@ -269,10 +289,6 @@ pub fn add_prefix(path: &mut PathBuf, prefix: &str) {
 /// Follows symbolic links, if the file exists.
 pub fn resolved(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
-}
-
-fn extension(path: &Path) -> String {
-    path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
 pub fn not_written(path: &Path, problem: &str, remedy: &'static str) -> CommandError {

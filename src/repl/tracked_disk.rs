@@ -136,9 +136,10 @@ impl TrackedDisk {
         if !self.is_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
             return;
         }
-        for (name, state) in
-            lock(&self.files).iter().filter(|(_, state)| state.is_unsynced.load(Ordering::Acquire))
-        {
+        for (name, state) in lock(&self.files).iter() {
+            if !state.is_unsynced.load(Ordering::Acquire) {
+                continue;
+            }
             let mut failure = lock(&state.failure);
             // Clear the flag first, because the fsync may miss concurrent writes.
             state.is_unsynced.store(false, Ordering::Release);
@@ -278,7 +279,12 @@ impl DiskFile for TrackedFile {
         }
         let mut failure = lock(&self.state.failure);
         self.state.is_unsynced.store(false, Ordering::Release);
-        self.disk.watch(failure.take().map_or_else(|| self.file()?.sync(), Err))
+        // A failed background fsync is reported now, because a later success proves nothing.
+        let synced = match failure.take() {
+            Some(error) => Err(error),
+            None => self.file().and_then(|file| file.sync()),
+        };
+        self.disk.watch(synced)
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! `kvsim ui`: the driver that takes its input from the browser page.
 
 use std::io;
+use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -70,15 +71,7 @@ fn serve(
     let server = server.map_err(|error| ReplError::Port(port, error))?;
 
     if let LineSource::File(path) = input {
-        // A script with questions, exercises or several chapters becomes a lesson. A pipe can be
-        // read only once.
-        if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script))
-        {
-            repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, 0)?;
-        } else {
-            let script = Script::open(path, repl.trusts_scripts)?;
-            script::run(repl, script, &mut Batch::default())?;
-        }
+        run_file(repl, path)?;
     }
     // From here on the page shows the answers, which it takes from the recording.
     repl.console.set_output(Printer::silent());
@@ -101,6 +94,7 @@ fn serve(
     };
     terminal.notice(&format!("{hint}. Press Ctrl-C to stop."));
 
+    // Handle the page's inputs, and let virtual time pass at each tick between them.
     let clock = MonotonicClock::start();
     let mut next_tick = Time(0);
     while !server.is_ending() {
@@ -131,6 +125,19 @@ fn serve(
             }
         }
         publish(repl, &panel);
+    }
+    Ok(())
+}
+
+/// Runs the file that the session starts with.
+fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
+    // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read
+    // only once.
+    if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
+        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, 0)?;
+    } else {
+        let script = Script::open(path, repl.trusts_scripts)?;
+        script::run(repl, script, &mut Batch::default())?;
     }
     Ok(())
 }
@@ -229,35 +236,38 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             let start = format!(
                 "Replayed on a new cluster (`kvsim ui --vnodes {vnodes} --replicas {replicas}`)"
             );
-            (
-                simulation
-                    .restart_with(vnodes, replicas)
-                    .map(|notes| Some([vec![start], notes].concat().join("; ") + ".")),
-                None,
-            )
+            let notice = simulation.restart_with(vnodes, replicas).map(|mut notes| {
+                notes.insert(0, start);
+                Some(format!("{}.", notes.join("; ")))
+            });
+            (notice, None)
         }
         PageInput::Replay(_) | PageInput::Preview(..) => return Ok(()),
     };
 
-    // A line that was meant for the past must not run in the present.
-    let line = line.filter(|_| notice.is_ok());
-    panel.notice = notice.unwrap_or_else(|error| {
-        let diagnostic = error.diagnostic();
-        Some(format!(
-            "{}{}",
-            diagnostic.summary(),
-            diagnostic.hint.map_or(String::new(), |hint| format!("; {hint}"))
-        ))
-    });
-    line.map_or(Ok(()), |line| run_line(repl, line.as_bytes(), panel))
+    match notice {
+        Ok(notice) => panel.notice = notice,
+        Err(error) => {
+            let diagnostic = error.diagnostic();
+            let mut text = diagnostic.summary().to_string();
+            if let Some(hint) = diagnostic.hint {
+                text = format!("{text}; {hint}");
+            }
+            panel.notice = Some(text);
+            // A line that was meant for the past must not run in the present.
+            return Ok(());
+        }
+    }
+    match line {
+        Some(line) => run_line(repl, line.as_bytes(), panel),
+        None => Ok(()),
+    }
 }
 
 fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
-    let state = |repl: &mut Repl| {
-        repl.current()
-            .simulation()
-            .map(|it| (it.cluster().now(), it.can_redo()))
-            .unwrap_or_default()
+    let state = |repl: &mut Repl| match repl.current().simulation() {
+        Some(simulation) => (simulation.cluster().now(), simulation.can_redo()),
+        None => (Time(0), false),
     };
     let (before, could_redo) = state(repl);
     let notice = panel.notice.take();
@@ -292,7 +302,11 @@ fn run_time(
     repl.console.report(reports, panel)?;
 
     // The only expected error is an interrupted lesson, which the page already shows.
-    repl.lesson.take_if(|lesson| lesson.check_exercise(&mut repl.console).is_err());
+    if let Some(lesson) = &mut repl.lesson
+        && lesson.check_exercise(&mut repl.console).is_err()
+    {
+        repl.lesson = None;
+    }
     repl.record_solved_lesson();
     Ok(())
 }

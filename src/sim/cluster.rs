@@ -58,7 +58,6 @@ pub mod view;
 mod workload;
 pub mod world;
 
-use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -74,7 +73,7 @@ use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::{
-    AdminCommand, AdminResult, Backend, CheckReport, Error, OpReport, OpenReport, OpenTransactions,
+    AdminCommand, AdminResult, CheckReport, Error, OpReport, OpenReport, OpenTransactions,
     Placement, ReadReport, RequestOptions, RingChangeReport, WriteReport,
 };
 
@@ -322,7 +321,7 @@ impl Cluster {
 
     /// Returns the labels of all nodes, sorted.
     pub fn members(&self) -> Vec<String> {
-        self.world.members()
+        self.world.hosts.members()
     }
 
     /// Returns the hash, the token and the preference list of a key.
@@ -355,11 +354,6 @@ impl Cluster {
 /// Access for the program and the tests.
 #[doc(hidden)]
 impl Cluster {
-    /// Returns `backend` as a simulated cluster, if it is one.
-    pub fn downcast(backend: &mut impl Backend) -> Option<&mut Cluster> {
-        (backend as &mut dyn Any).downcast_mut()
-    }
-
     /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the
     /// directory.
     pub fn config(&self) -> &ClusterConfig {

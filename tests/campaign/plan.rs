@@ -314,7 +314,7 @@ impl NemesisOp {
             // With an older topology the node would act on that until it meets a witness, which no
             // contract covers.
             NemesisOp::Damage { node, damage: DiskCorruption::Backup }
-                if !cluster.world_view().has_current_backup(node) =>
+                if !cluster.world_view().hosts.has_current_backup(node) =>
             {
                 cluster.kill(node)?
             }

@@ -253,7 +253,7 @@ impl<'a> SeedRun<'a> {
             outcome.violation.as_ref().map(|violation| violation.at.unwrap_or(cluster.now()));
         let messages_about = happened.and_then(|at| clients.last_used_key(&cluster, at));
 
-        let hits = cluster.world_view().message_faults();
+        let hits = cluster.world_view().network.message_faults();
         outcome
             .faults
             .extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
@@ -263,7 +263,7 @@ impl<'a> SeedRun<'a> {
 
         SeedOutcome {
             answers: clients.answers,
-            messages: cluster.world_view().messages_sent(),
+            messages: cluster.world_view().network.counts().sent,
             latency: clients.latency,
             terms: cluster.world_view().terms_led(),
             took: cluster.now(),

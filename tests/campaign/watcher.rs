@@ -211,18 +211,19 @@ impl Watcher {
         let mut watcher = Watcher { election_history, floor_history, ..Watcher::default() };
         watcher.floor_history.on_cleared(world.topology.record().cleared_before);
         watcher.moves.insert(world.topology.record());
-        for &node in world.nodes() {
-            watcher.elections.first_term = watcher.elections.first_term.max(world.term_of(node));
+        for &node in world.hosts.ids() {
+            watcher.elections.first_term =
+                watcher.elections.first_term.max(world.hosts.term_of(node));
 
             // The watcher has not seen how the node got its present versions.
-            let held = world.versions_at(node);
+            let held = world.hosts.versions_at(node);
             let confirmations = watcher.confirmed.entry(node).or_default();
             for (key, version) in &held {
                 confirmations.on_held(key, Some(*version));
             }
             // Nor has it seen the node start, so these versions stand for those that its clock has
             // found in the log.
-            if let Some(process) = world.process(node) {
+            if let Some(process) = world.hosts.process(node) {
                 let followed =
                     held.into_values().filter(|version| !is_from_future(*version, process.started));
                 watcher.versions.on_started(node, followed.max().unwrap_or(Version::ZERO));
@@ -240,10 +241,10 @@ impl Observer for Watcher {
     }
 
     fn check(&self, world: &WorldView, report: &mut CheckReport) {
-        let losses = world.nodes().flat_map(|node| self.losses_of(world, *node));
-        let totals = world.nodes().filter_map(|node| hints::check_bytes(world, *node));
+        let losses = world.hosts.ids().flat_map(|node| self.losses_of(world, *node));
+        let totals = world.hosts.ids().filter_map(|node| hints::check_bytes(world, *node));
         report.violations.extend(
-            losses.chain(totals).map(|finding| finding.with_labels(|node| world.label(node))),
+            losses.chain(totals).map(|finding| finding.with_labels(|node| world.hosts.label(node))),
         );
         report.checked.extend([
             ("watched", self.memberships.beliefs),

@@ -75,6 +75,7 @@ impl AllowedCommand {
     fn parse_all(text: &str) -> Result<Vec<AllowedCommand>, String> {
         let mut allowed = Vec::new();
         for (index, part) in text.split('`').enumerate() {
+            // Every second part is between backticks, and is one command with its arguments.
             let is_quoted = index % 2 == 1;
             for form in part.split(|letter| !is_quoted && matches!(letter, ' ' | ',')) {
                 let mut words = form.split_whitespace();
@@ -88,19 +89,24 @@ impl AllowedCommand {
     }
 
     fn accepts(&self, name: &str, arguments: &[&str]) -> bool {
+        if self.name != name {
+            return false;
+        }
+        if self.arguments.is_empty() {
+            return true;
+        }
+
         let is_placeholder = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
-        let has_form = self.arguments.len() == arguments.len()
-            && self
-                .arguments
-                .iter()
-                .zip(arguments)
-                .all(|(wanted, given)| wanted == given || is_placeholder(wanted));
-        self.name == name && (self.arguments.is_empty() || has_form)
+        let mut pairs = self.arguments.iter().zip(arguments);
+        self.arguments.len() == arguments.len()
+            && pairs.all(|(wanted, given)| wanted == given || is_placeholder(wanted))
     }
 
     /// Returns the name and the arguments.
     pub(super) fn words(&self) -> Vec<String> {
-        [self.name.to_owned()].into_iter().chain(self.arguments.iter().cloned()).collect()
+        let mut words = vec![self.name.to_owned()];
+        words.extend_from_slice(&self.arguments);
+        words
     }
 
     /// Returns the command between backticks.
@@ -168,13 +174,11 @@ impl ChapterStep {
             ChapterStep::Conclude(text) => vec![format!("=> {text}")],
             ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
             ChapterStep::Question(question) => {
-                let choices = ('a'..)
-                    .zip(&question.choices)
-                    .map(|(letter, choice)| format!("  {letter}) {choice}"));
-                [String::new(), format!("Question: {}", question.text)]
-                    .into_iter()
-                    .chain(choices)
-                    .collect()
+                let mut paragraphs = vec![String::new(), format!("Question: {}", question.text)];
+                for (letter, choice) in ('a'..).zip(&question.choices) {
+                    paragraphs.push(format!("  {letter}) {choice}"));
+                }
+                paragraphs
             }
             ChapterStep::Exercise(exercise) => {
                 vec![String::new(), format!("Exercise: {}", exercise.text)]
@@ -185,7 +189,7 @@ impl ChapterStep {
 
 /// Returns the feedback on `choice`, or reveals the correct answer if there is no choice.
 pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
-    let letter = ('a'..).nth(question.correct).unwrap_or_default();
+    let letter = ('a'..).nth(question.correct).expect("`read` allows at most 26 choices");
     let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
     match choice {
         Some(choice) if choice == question.correct => ChapterStep::Conclude(with_why("Right.")),
@@ -212,6 +216,7 @@ impl Chapter {
         let text = text.to_owned();
 
         match (mark, self.steps.last_mut()) {
+            // A text continues.
             ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => {
                 append(begun)
             }
@@ -221,10 +226,13 @@ impl Chapter {
             ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => {
                 append(&mut exercise.text)
             }
+
             ("# with:", _) if self.continues => {
                 return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
             }
             ("# with:", _) => self.header = script_header::read(&text, &self.access)?,
+
+            // A step begins.
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),
             ("# question:", _) => {
@@ -237,6 +245,8 @@ impl Chapter {
             ("# exercise:", _) => {
                 self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() }))
             }
+
+            // The last question or exercise gets one of its parts.
             ("# wrong:", Some(Step::Question(question))) => question.choices.push(text),
             ("# right:", Some(Step::Question(question))) if question.correct == NOT_GIVEN => {
                 question.correct = question.choices.len();
@@ -254,6 +264,7 @@ impl Chapter {
             ("# allowed:", Some(Step::Exercise(exercise))) => {
                 exercise.allowed.extend(AllowedCommand::parse_all(&text)?);
             }
+
             ("# wrong:" | "# right:" | "# why:", _) => {
                 return Err(format!("`{mark}` must follow `# question:`"));
             }
@@ -265,13 +276,13 @@ impl Chapter {
 
 /// Returns the chapters of `kvsim demo`.
 pub(crate) fn tour() -> Vec<Chapter> {
-    // Tests verify that the built-in tour and lessons parse.
-    read(include_str!("tour.kvsim"), "", &FileAccess::Any).unwrap_or_default()
+    read(include_str!("tour.kvsim"), "", &FileAccess::Any).expect("the built-in tour parses")
 }
 
 /// Returns the lessons of `kvsim lesson`.
 pub fn lessons() -> Vec<Chapter> {
-    let mut lessons = read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default();
+    let mut lessons = read(include_str!("lessons.kvsim"), "", &FileAccess::Any)
+        .expect("the built-in lessons parse");
     for (number, lesson) in (1..).zip(&mut lessons) {
         lesson.number = Some(number);
     }
@@ -370,6 +381,12 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
     chapters.push(chapter);
 
     // Questions and exercises span several lines, so validate them last.
+    validate(&chapters)?;
+    Ok(chapters)
+}
+
+/// Checks that each question has its choices, and each exercise a goal.
+fn validate(chapters: &[Chapter]) -> Result<(), String> {
     for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
         match step {
             // Each choice needs a letter of its own.
@@ -386,7 +403,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
             _ => {}
         }
     }
-    Ok(chapters)
+    Ok(())
 }
 
 #[rustfmt::skip]

@@ -144,39 +144,50 @@ impl ExerciseGoal {
             Some((measure, subject)) => (measure, format!("{subject}: {bound} {wanted}")),
             None => Measure::parse_word(measure, comparison, wanted)?,
         };
-        let text = own_text.map_or(text, str::to_owned);
+        let text = match own_text {
+            Some(own_text) => own_text.to_owned(),
+            None => text,
+        };
         Ok(ExerciseGoal { text, measure, accepts, wanted: (*wanted).to_owned() })
     }
 
     /// Checks the goal against the cluster.
     pub(crate) fn status(&self, cluster: &Cluster, baseline: &Baseline) -> GoalStatus {
         let value = self.measure.value(cluster, baseline);
-        let ordering = value.as_ref().and_then(|value| {
-            if self.measure.is_number() {
-                number(value)?.partial_cmp(&number(&self.wanted)?)
-            } else {
-                Some(value.cmp(&self.wanted))
-            }
-        });
         // A measure without a value meets no goal, not even one with `!=`.
-        let is_met = ordering.is_some_and(self.accepts);
+        let is_met = value.as_deref().is_some_and(|value| self.is_met_by(value));
 
-        let detail = match (&self.measure, value.as_deref()) {
-            _ if is_met => None,
+        let mut text = self.text.clone();
+        if !is_met && let Some(detail) = self.detail(cluster, value.as_deref()) {
+            text = format!("{text} ({detail})");
+        }
+        GoalStatus { text, is_met }
+    }
+
+    fn is_met_by(&self, value: &str) -> bool {
+        if !self.measure.is_number() {
+            return (self.accepts)(value.cmp(self.wanted.as_str()));
+        }
+        let (Some(value), Some(wanted)) = (number(value), number(&self.wanted)) else {
+            return false;
+        };
+        value.partial_cmp(&wanted).is_some_and(self.accepts)
+    }
+
+    /// Explains why the goal is not met, if that adds information.
+    fn detail(&self, cluster: &Cluster, value: Option<&str>) -> Option<String> {
+        match (&self.measure, value) {
             // The empty box already says this much.
             (Measure::Cached(..) | Measure::State(_), Some(_)) | (_, Some("0")) => None,
             (_, Some(value)) => Some(format!("now {value}")),
-            (Measure::Value(_, node) | Measure::Cached(_, node), None) => {
-                is_down(cluster, node).then(|| format!("{node} is down"))
+            (Measure::Value(_, node) | Measure::Cached(_, node), None)
+                if is_down(cluster, node) =>
+            {
+                Some(format!("{node} is down"))
             }
             (Measure::Leader, None) => Some("no leader now".to_owned()),
             (_, None) => None,
-        };
-        let text = match detail {
-            Some(detail) => format!("{} ({detail})", self.text),
-            None => self.text.clone(),
-        };
-        GoalStatus { text, is_met }
+        }
     }
 }
 
@@ -188,9 +199,10 @@ impl Measure {
                 (Measure::Counter(at), COUNTERS[at].1)
             }
             ["nodes"] => (Measure::Gauge(|cluster| cluster.inspect().ring().owners.len()), "nodes"),
-            ["nodes_down"] => {
-                (Measure::Gauge(|cluster| cluster.world_view().down_nodes().len()), "nodes down")
-            }
+            ["nodes_down"] => (
+                Measure::Gauge(|cluster| cluster.world_view().hosts.down_nodes().len()),
+                "nodes down",
+            ),
             ["no_quorum"] => (
                 Measure::Gauge(|cluster| cluster.inspect().keys_without_quorum() as usize),
                 "keys without a quorum",
@@ -280,22 +292,13 @@ impl Measure {
             Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached(key, node) => {
                 let values = cluster.inspect().cache_report(node, usize::MAX).ok()?.newest;
-                if values.iter().any(|cached| cached.key.bytes() == key.as_bytes()) {
-                    "yes"
-                } else {
-                    "no"
-                }
-                .to_owned()
+                let is_cached = values.iter().any(|cached| cached.key.bytes() == key.as_bytes());
+                String::from(if is_cached { "yes" } else { "no" })
             }
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {
-                let largest = cluster
-                    .inspect()
-                    .ring()
-                    .owners
-                    .iter()
-                    .map(|owner| owner.primary)
-                    .reduce(f64::max)?;
+                let owners = cluster.inspect().ring().owners;
+                let largest = owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
                 format!("{:.1}%", 100.0 * largest)
             }
             Measure::Goodput => {
@@ -303,17 +306,19 @@ impl Measure {
             }
             Measure::DeclaredDead(node) => declared_dead(cluster, node).to_string(),
             Measure::State(node) => {
-                let is_known = cluster.world_view().ring_labels().contains(&node.as_str());
-                let state = if is_down(cluster, node) { "down" } else { "up" };
-                is_known.then_some(state)?.to_owned()
+                if !cluster.world_view().ring_labels().contains(&node.as_str()) {
+                    return None;
+                }
+                String::from(if is_down(cluster, node) { "down" } else { "up" })
             }
             Measure::Leader => cluster.inspect().leader().leader?,
             Measure::Primary(key) => {
                 cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?
             }
-            Measure::Value(key, node) => cluster
-                .peek(node, key.as_bytes())?
-                .map_or("(nil)".to_owned(), |value| escape::abbreviated(&value)),
+            Measure::Value(key, node) => match cluster.peek(node, key.as_bytes())? {
+                Some(value) => escape::abbreviated(&value),
+                None => "(nil)".to_owned(),
+            },
         })
     }
 }
@@ -323,14 +328,16 @@ fn number(text: &str) -> Option<f64> {
 }
 
 fn is_down(cluster: &Cluster, node: &str) -> bool {
-    cluster.world_view().down_nodes().iter().any(|down| down == node)
+    cluster.world_view().hosts.down_nodes().iter().any(|down| down == node)
 }
 
 /// Counts the running nodes whose own view has `node` as dead.
 fn declared_dead(cluster: &Cluster, node: &str) -> usize {
     let world = cluster.world_view();
-    let views = world.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
-    views.filter(|view| view.state == MemberState::Down && world.label(view.node) == node).count()
+    let views = world.hosts.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
+    views
+        .filter(|view| view.state == MemberState::Down && world.hosts.label(view.node) == node)
+        .count()
 }
 
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
@@ -359,13 +366,16 @@ fn orphaned_commits(cluster: &Cluster) -> usize {
 
 /// Returns each key with each of its replicas.
 fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
-    let with_replicas = |key: Vec<u8>| {
-        let replicas = cluster.locate(&key).map(|placement| placement.replicas).unwrap_or_default();
-        replicas.into_iter().map(move |node| (key.clone(), node))
-    };
+    let mut copies = BTreeSet::new();
     // Avoid `Inspector::keys`, because an interrupt would leave the key list incomplete.
     let keys = cluster.world_view().stored_keys().keys;
-    keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
+    for key in keys.iter() {
+        let Ok(placement) = cluster.locate(key.bytes()) else { continue };
+        for node in placement.replicas {
+            copies.insert((key.bytes().to_vec(), node));
+        }
+    }
+    copies
 }
 
 const FORM: &str = "a goal is a measure, a comparison and a value, such as `stale_reads >= 1`";

@@ -87,11 +87,8 @@ impl Course {
             solved_exercises: 0,
         };
         // The chapter needs the state that the earlier chapters on its cluster leave behind.
-        for line in chapters[first..chapter]
-            .iter()
-            .flat_map(|earlier| &earlier.steps)
-            .flat_map(Step::commands)
-        {
+        let earlier_steps = chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps);
+        for line in earlier_steps.flat_map(Step::commands) {
             lesson.run_own_line(line, true, console)?;
         }
         lesson.play_chapter(chapter, console)?;
@@ -231,7 +228,7 @@ impl Lesson {
     /// Returns the number of this lesson if it is built in and all its exercises are solved.
     pub fn solved_number(&self) -> Option<usize> {
         let chapter = &self.course.chapters[self.chapter];
-        chapter.number.filter(|_| self.solved_exercises == chapter.exercises())
+        if self.solved_exercises == chapter.exercises() { chapter.number } else { None }
     }
 
     /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
@@ -247,11 +244,8 @@ impl Lesson {
     /// Returns the words of each command that the current exercise allows. An empty list allows all
     /// commands.
     pub fn allowed(&self) -> Vec<Vec<String>> {
-        self.exercise()
-            .iter()
-            .flat_map(|exercise| &exercise.allowed)
-            .map(AllowedCommand::words)
-            .collect()
+        let Some(exercise) = self.exercise() else { return Vec::new() };
+        exercise.allowed.iter().map(AllowedCommand::words).collect()
     }
 
     /// Returns `question`, `exercise` or `end`.
@@ -396,30 +390,32 @@ impl Lesson {
 
     /// Parses a lesson command, or a choice given by letter or text.
     fn parse_word(&self, text: &str) -> Option<LessonWord> {
-        Some(match text.to_ascii_lowercase().as_bytes() {
+        match text.to_ascii_lowercase().as_bytes() {
             [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => {
-                LessonWord::Choice(usize::from(letter - b'a'))
+                Some(LessonWord::Choice(usize::from(letter - b'a')))
             }
-            b"hint" => LessonWord::Hint,
-            b"solution" => LessonWord::Solution,
-            b"again" => LessonWord::Again,
-            b"next" => LessonWord::Next,
-            b"leave" => LessonWord::Leave,
-            _ => {
-                let Step::Question(QuizQuestion { choices, .. }) = self.step()? else {
-                    return None;
-                };
-                let is_typed = |choice: &String| {
-                    choice.trim_end_matches('.').eq_ignore_ascii_case(text.trim_end_matches('.'))
-                };
-                match choices.iter().position(is_typed) {
-                    Some(at) => LessonWord::Choice(at),
-                    // Other numbers are ambiguous, so prompt for a letter.
-                    None if text.parse::<u64>().is_ok() => LessonWord::Choice(usize::MAX),
-                    None => return None,
-                }
+            b"hint" => Some(LessonWord::Hint),
+            b"solution" => Some(LessonWord::Solution),
+            b"again" => Some(LessonWord::Again),
+            b"next" => Some(LessonWord::Next),
+            b"leave" => Some(LessonWord::Leave),
+            _ => self.parse_choice_text(text),
+        }
+    }
+
+    /// Parses the text of one of the current question's choices.
+    fn parse_choice_text(&self, text: &str) -> Option<LessonWord> {
+        let Step::Question(question) = self.step()? else { return None };
+        let typed = text.trim_end_matches('.');
+        for (at, choice) in question.choices.iter().enumerate() {
+            if choice.trim_end_matches('.').eq_ignore_ascii_case(typed) {
+                return Some(LessonWord::Choice(at));
             }
-        })
+        }
+
+        // Other numbers are ambiguous. They count as a choice that does not exist, so the lesson
+        // prompts for a letter.
+        if text.parse::<u64>().is_ok() { Some(LessonWord::Choice(usize::MAX)) } else { None }
     }
 
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are
@@ -481,21 +477,25 @@ impl Lesson {
     /// Prints the checklist. It is not recorded, because the page draws its own.
     fn show_goals(&mut self, console: &mut Console) -> io::Result<()> {
         self.shown_goals = self.goals();
-        self.shown_goals.iter().try_for_each(|GoalStatus { text, is_met }| {
-            print_indented(&format!("  {} {text}", checkbox(*is_met)), "  [x] ".len(), console)
-        })
+        for GoalStatus { text, is_met } in &self.shown_goals {
+            print_indented(&format!("  {} {text}", checkbox(*is_met)), "  [x] ".len(), console)?;
+        }
+        Ok(())
     }
 
     /// Prints the commands to choose from. A line breaks within a command only if it must.
     fn show_commands(&self, console: &mut Console) -> io::Result<()> {
-        let commands = self.exercise().map(Exercise::suggested_commands).unwrap_or_default();
+        let Some(exercise) = self.exercise() else { return Ok(()) };
+        let commands = exercise.suggested_commands();
         if commands.is_empty() {
             return Ok(());
         }
+
         let label = "Commands: ";
-        flow(label, commands, ", ", width(console))
-            .iter()
-            .try_for_each(|line| print_indented(line, label.len() + 2, console))
+        for line in flow(label, commands, ", ", width(console)) {
+            print_indented(&line, label.len() + 2, console)?;
+        }
+        Ok(())
     }
 
     fn help(&self) -> &'static str {
@@ -527,11 +527,12 @@ impl Lesson {
         if let Some(event) = step.event() {
             self.simulation().narrate(event);
         }
-        step.paragraphs().iter().try_for_each(|paragraph| {
+        for paragraph in step.paragraphs() {
             // Only the choices of a question begin with a space.
             let indent = if paragraph.starts_with(' ') { "  a) ".len() } else { 0 };
-            print_indented(paragraph, indent, console)
-        })
+            print_indented(&paragraph, indent, console)?;
+        }
+        Ok(())
     }
 }
 
@@ -557,16 +558,11 @@ struct Teacher {
 
 impl Driver for Teacher {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
-        match &parsed.command {
-            command
-                if command.needs_terminal()
-                    || command.runs_lines()
-                    || command.written_file().is_some() =>
-            {
-                Err(not_here(parsed.spec.name, "a chapter"))
-            }
-            _ => self.access.check(parsed),
+        let command = &parsed.command;
+        if command.needs_terminal() || command.runs_lines() || command.written_file().is_some() {
+            return Err(not_here(parsed.spec.name, "a chapter"));
         }
+        self.access.check(parsed)
     }
 
     fn show(

@@ -30,17 +30,11 @@ pub enum Picture {
 impl Narration {
     /// Describes a result that `cluster` just returned.
     pub fn from_result(result: &CommandResult, cluster: &Cluster) -> Narration {
-        let key = match result {
-            Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => {
-                Some(Key::new(key).ok())
-            }
-            Ok(Response::Ring { key, .. }) => Some(key.clone()),
-            _ => None,
-        };
-        let focus =
-            key.map(|key| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
-        let events = focus.into_iter().chain([answer(result, cluster)]).collect();
-        Narration { events, picture: result.as_ref().ok().and_then(picture) }
+        let response = result.as_ref().ok();
+        let mut events = Vec::new();
+        events.extend(response.and_then(focus));
+        events.push(answer(result, cluster));
+        Narration { events, picture: response.and_then(picture) }
     }
 
     /// Returns its approximate size.
@@ -51,6 +45,17 @@ impl Narration {
 
 pub fn command(text: &str) -> RecordedEvent {
     RecordedEvent::Command { text: cut(text) }
+}
+
+/// Returns the event that points the page at the key of a response. `ring` without a key clears
+/// the focus.
+fn focus(response: &Response) -> Option<RecordedEvent> {
+    let key = match response {
+        Response::Where { key, .. } | Response::KeyCopies { key, .. } => Key::new(key).ok(),
+        Response::Ring { key, .. } => key.clone(),
+        _ => return None,
+    };
+    Some(RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) })
 }
 
 /// Renders a result without wrapping, which the page does itself.

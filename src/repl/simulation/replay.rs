@@ -48,6 +48,7 @@ pub fn replay(
     for entry in entries {
         let proof = entry.outcome.proof;
         let is_same_ring = proof.is_some_and(|(ring, _)| ring == player.ring());
+        // A command that changed nothing matters only to a recording.
         if is_same_ring && entry.outcome.impact == Impact::None && !records {
             continue;
         }
@@ -61,20 +62,20 @@ pub fn replay(
                 format!("`{}` has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        // A stopped admin command continues only if it started a ring change. Otherwise it would be
-        // lost.
-        let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
-        let vanishes = || {
-            is_operator
-                && entry.outcome.result.has_failed
-                && player.cluster.inspect().change_under_way().is_none()
-        };
         let is_new_stop = proof.is_none() && entry.stop.is_some();
-        if is_new_stop && (entry.stopped_at().is_none() || vanishes()) {
+        if is_new_stop && (entry.stopped_at().is_none() || is_lost_by_stop(entry, &player)) {
             return Err(ReplayError::CannotStop);
         }
     }
     Ok(player)
+}
+
+/// Returns true for a stopped admin command that does not continue in the background, because it
+/// had not started a ring change yet.
+fn is_lost_by_stop(entry: &Entry, player: &Player) -> bool {
+    matches!(entry.action, Action::Execute(Command::Operator(_), _))
+        && entry.outcome.result.has_failed
+        && player.cluster.inspect().change_under_way().is_none()
 }
 
 pub fn check_interrupt(interrupt: &CtrlC) -> Result<(), ReplayError> {

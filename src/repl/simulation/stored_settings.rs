@@ -45,7 +45,8 @@ pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
     let old = Note::Settings.read(disk).map_err(io::Error::other)?;
     let others = old.lines().filter_map(parse).filter(|other| other.name() != setting.name());
     let text: String = others.chain([setting]).map(|setting| line(setting) + "\n").collect();
-    Note::Settings.write(disk, &text).map(|()| true)
+    Note::Settings.write(disk, &text)?;
+    Ok(true)
 }
 
 /// Returns `NAME VALUE` for each of these settings that differs from its default.

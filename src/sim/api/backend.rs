@@ -4,8 +4,6 @@
 //! the backend lacks it. Virtual time, tracing and dry runs exist only in the simulator, so they
 //! are plain methods of its `Cluster`.
 
-use std::any::Any;
-
 use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 
 use super::Error;
@@ -22,7 +20,7 @@ use super::request::{AdminCommand, AdminResult, KeyRequest};
 ///
 /// Starting a request is separate from waiting for it, so that one thread can have many in flight.
 /// A blocking backend does all its work in `start`, and uses the reply as its `Pending`.
-pub trait Backend: Any {
+pub trait Backend {
     /// A request in flight.
     type Pending;
 

@@ -468,7 +468,7 @@ pub struct StatusReport {
     /// The share of the hash space for which it is the primary, from 0 to 1.
     pub primary: f64,
     /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number
-    /// of copies.
+    /// of replicas.
     pub owns: f64,
     /// The ID in the node's WAL segment headers.
     pub host_id: u64,
@@ -553,7 +553,7 @@ pub struct OwnerReport {
     pub tokens: u16,
     /// The share of the hash space for which it is the primary. The shares add up to 1.
     pub primary: f64,
-    /// The share of the hash space that it replicates. The shares add up to the number of copies.
+    /// The share of the hash space that it replicates. The shares add up to the number of replicas.
     pub effective: f64,
 }
 

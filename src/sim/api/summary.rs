@@ -226,7 +226,8 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
     shares(ring, 1)
 }
 
-/// Returns the share of the hash space for which each node is among the first `replica_count` replicas.
+/// Returns the share of the hash space for which each node is among the first `replica_count`
+/// replicas.
 pub(super) fn shares(ring: &Ring, replica_count: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {

@@ -11,17 +11,18 @@ use crate::api::{Availability, NodeState};
 /// Returns the availability of the `listed` keys, and of those that no running node could list.
 /// Returns `None` if nothing has failed.
 pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<Availability> {
-    let serving = world.ids_where(|id, _| {
+    let serving = world.hosts.ids_where(|id, _| {
         matches!(world.state(id), NodeState::Up | NodeState::Joining | NodeState::Leaving)
     });
-    if serving.len() == world.nodes.len() && !world.faults.is_partitioned() {
+    if serving.len() == world.hosts.len() && !world.network.is_partitioned() {
         return None;
     }
 
     // The nodes that each coordinator can reach. Most coordinators reach the same ones.
     let mut views: BTreeSet<Vec<NodeId>> = BTreeSet::new();
     for &coordinator in &serving {
-        let reachable = serving.iter().filter(|node| !world.are_partitioned(coordinator, **node));
+        let reachable =
+            serving.iter().filter(|node| !world.network.are_partitioned(coordinator, **node));
         views.insert(reachable.copied().collect());
     }
 
@@ -54,5 +55,5 @@ pub(super) fn keys_without_replica<'a>(
 }
 
 fn has_running_replica(world: &World, key: &Key) -> bool {
-    world.topology.replicas(key.token()).as_slice().iter().any(|node| !world.is_down(*node))
+    world.topology.replicas(key.token()).as_slice().iter().any(|node| !world.hosts.is_down(*node))
 }

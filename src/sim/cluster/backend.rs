@@ -40,13 +40,13 @@ impl Backend for Cluster {
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        Ok(Scanned { found: self.world.keys(None)?, skipped: self.world.down_nodes() })
+        Ok(Scanned { found: self.world.keys(None)?, skipped: self.world.hosts.down_nodes() })
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
         Ok(Scanned {
             found: self.world.scan_keys()?.keys.len() as u64,
-            skipped: self.world.down_nodes(),
+            skipped: self.world.hosts.down_nodes(),
         })
     }
 
@@ -141,7 +141,11 @@ impl Cluster {
         // The nodes do not all drop their keys at the same moment, so the history begins after the
         // last has.
         let is_clear = matches!(command, AdminCommand::ClearData);
-        if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
+        let may_have_happened = match &result {
+            Ok(_) => true,
+            Err(error) => error.is_indeterminate(),
+        };
+        if is_clear && may_have_happened {
             self.observers.history.recorder.restart();
         }
         result
@@ -197,10 +201,12 @@ impl Inspection for Cluster {
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
         let nodes = self.node_reports()?;
         let ring = self.world.ring();
-        Ok(nodes
-            .into_iter()
-            .map(|node| StatusReport::new(self.world.config.host_id(&node.id), node, &ring))
-            .collect())
+        let mut reports = Vec::new();
+        for node in nodes {
+            let host_id = self.world.config.host_id(&node.id);
+            reports.push(StatusReport::new(host_id, node, &ring));
+        }
+        Ok(reports)
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {

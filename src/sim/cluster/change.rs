@@ -178,7 +178,7 @@ impl ChangeLog {
         let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
             Ok(begun) => begun,
             Err(rejection) => {
-                self.answer(waiter, Err(world.rejected(rejection)));
+                self.answer(waiter, Err(world.hosts.rejected(rejection)));
                 self.stop_former_members(world, observers);
                 return;
             }
@@ -206,9 +206,10 @@ impl ChangeLog {
         leader: NodeId,
         resumed: Option<ChangeId>,
     ) -> Option<ObservedChange> {
-        let found =
+        // A change that nobody was watching is known only by the id under which it resumes.
+        let unwatched =
             resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
-        let mut change = mem::replace(&mut self.running, found)?;
+        let mut change = mem::replace(&mut self.running, unwatched)?;
         if change.origin.is_task() {
             // The new leader finds out by itself which tasks are still needed.
             return None;
@@ -218,31 +219,34 @@ impl ChangeLog {
         // An old leader that is paused or partitioned has not abandoned the change yet.
         let moved = machine(world, &change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
-
         let former = mem::replace(&mut change.leader, leader);
-        let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
-        let is_done =
-            |node: &NodeId| world.ring_members().iter().any(|member| member.id == *node) == joins;
-        match (&change.origin, resumed) {
-            // The topology names no stage for a repair, so it begins again.
-            (ChangeOrigin::Operator(Change::Repair), _) => self.retry = change.waiter,
-            // A clear does not: if the second try were refused, its error would deny what the first
-            // may have done.
-            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
-                self.deliver(change, Err(Error::ClearUnconfirmed { label: world.label(former) }));
-            }
-            (_, Some(id)) => self.running = Some(ObservedChange { id, ..change }),
-            // The leader has found nothing to resume, so the members of the ring tell how the
-            // change has ended.
-            _ if change.nodes().iter().all(is_done) => return Some(change),
-            // The former leader need not be silent: it may have been deposed before it began.
-            _ => {
-                observers
-                    .observe(world, Observation::ChangeLost { leader, origin: &change.origin });
-                let error = Error::ChangeLost { leader: world.label(former) };
-                self.deliver(change, Err(error));
-            }
+
+        // The topology names no stage for a repair, so it begins again.
+        if let ChangeOrigin::Operator(Change::Repair) = change.origin {
+            self.retry = change.waiter;
+            return None;
         }
+        // A clear does not: if the second try were refused, its error would deny what the first may
+        // have done.
+        if let ChangeOrigin::Operator(Change::Clear(_)) = change.origin {
+            self.deliver(change, Err(Error::ClearUnconfirmed { label: world.hosts.label(former) }));
+            return None;
+        }
+
+        // The change continues under a new id, and keeps its tracker and its job.
+        if let Some(id) = resumed {
+            self.running = Some(ObservedChange { id, ..change });
+            return None;
+        }
+
+        // The leader has found nothing to resume, so the members of the ring tell how the change
+        // has ended.
+        if change.has_taken_effect(world) {
+            return Some(change);
+        }
+        // The former leader need not be silent: it may have been deposed before it began.
+        observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
+        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.label(former) }));
         None
     }
 
@@ -257,7 +261,7 @@ impl ChangeLog {
         observers: &mut Observers,
     ) -> Option<Vec<String>> {
         let topology = &world.topology;
-        self.has_former_members = world.nodes.keys().any(|id| topology.has_removed(*id))
+        self.has_former_members = world.hosts.ids().any(|id| topology.has_removed(*id))
             && !topology.nodes().is_empty()
             && !world.is_topology_durable();
         if self.has_former_members {
@@ -268,8 +272,8 @@ impl ChangeLog {
 
     /// Finds a node that is about to die, and saves the progress of a change that it leads.
     pub(super) fn prepare_crash(&mut self, world: &World, label: &str) -> Result<NodeId, Error> {
-        let id = world.find_running(label)?;
-        if let Some((change, machine)) = world.agent(id).and_then(Agent::change) {
+        let id = world.hosts.find_running(label)?;
+        if let Some((change, machine)) = world.hosts.agent(id).and_then(Agent::change) {
             self.on_abandoned(change, machine.moved().clone(), machine.percent());
         }
         Ok(id)
@@ -320,7 +324,8 @@ impl ChangeLog {
                 self.deliver(change, Err(error));
             }
             (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
-                let confirmed = outcome::check_confirmed(asked, &moved, &|node| world.label(node));
+                let confirmed =
+                    outcome::check_confirmed(asked, &moved, &|node| world.hosts.label(node));
                 let is_removal = change.tracker.is_some() && !matches!(asked, Change::Add(_));
                 if confirmed.is_ok() && is_removal {
                     let nodes = change.nodes();
@@ -352,7 +357,7 @@ impl ChangeLog {
         let mut report =
             move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
         observers.observe(world, Observation::Moved { tracker, report: &report });
-        for host in world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+        for host in world.hosts.values().filter(|host| host.is_recovering() && !host.is_retiring) {
             report
                 .notes
                 .push(format!("{} serves no reads until the leader has restored it", host.label));
@@ -421,6 +426,15 @@ impl ObservedChange {
         self.tracker.iter().flat_map(|tracker| &tracker.members).map(|member| member.id).collect()
     }
 
+    /// Returns true if all joining nodes are in the ring, or all leaving nodes are out of it.
+    fn has_taken_effect(&self, world: &World) -> bool {
+        let is_member = |node: &NodeId| world.ring_members().iter().any(|it| it.id == *node);
+        match self.origin {
+            ChangeOrigin::Operator(Change::Add(_)) => self.nodes().iter().all(is_member),
+            _ => !self.nodes().iter().any(is_member),
+        }
+    }
+
     /// Returns the result of a complete join, clear or repair.
     fn result(
         &mut self,
@@ -434,13 +448,13 @@ impl ObservedChange {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = world.now.since(self.started);
-            let report = RepairReport::new(moved, |node| world.label(node), took);
+            let report = RepairReport::new(moved, |node| world.hosts.label(node), took);
             return AdminResult::Repaired(report);
         };
 
         let mut report = move_report(world, tracker, moved, &[], self.started);
         for joiner in &tracker.members {
-            report.notes.extend(world.bystander_note(joiner.id));
+            report.notes.extend(world.network.bystander_note(joiner.id, &world.hosts));
         }
         observers.observe(world, Observation::Moved { tracker, report: &report });
         AdminResult::Added(report)
@@ -450,7 +464,7 @@ impl ObservedChange {
 /// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned
 /// it.
 pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
-    let (id, machine) = world.agent(change.leader)?.change()?;
+    let (id, machine) = world.hosts.agent(change.leader)?.change()?;
     if id == change.id { Some(machine) } else { None }
 }
 
@@ -472,16 +486,17 @@ pub(super) fn move_report(
     lost: &[Key],
     started: Time,
 ) -> RingChangeReport {
-    let pairs = PairReport::all(moved, |node| world.label(node));
+    let pairs = PairReport::all(moved, |node| world.hosts.label(node));
     // A recount would miss the keys whose replicas are all down.
-    let has_live_replica = |owners: &[NodeId]| owners.iter().any(|node| !world.is_down(*node));
+    let has_live_replica =
+        |owners: &[NodeId]| owners.iter().any(|node| !world.hosts.is_down(*node));
     let sees_all_keys =
         world.topology.ring().ranges().all(|(_, owners)| has_live_replica(owners.as_slice()));
     // Listing the keys takes long, so a quiet change skips it.
     if sees_all_keys && tracker.needs_recount(&pairs, world.held_copies()) {
         tracker.recount(&world.stored_keys(), |node, key| {
             // A replica that has died since its transfer still has the copy on its disk.
-            world.is_down(node) || world.version_at(node, key).is_some()
+            world.hosts.is_down(node) || world.hosts.version_at(node, key).is_some()
         });
     }
     let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));

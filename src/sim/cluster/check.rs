@@ -68,7 +68,7 @@ impl Checkers {
         let room = MAX_FINDINGS - self.violations.len();
         for violation in violations.into_iter().take(room) {
             self.violations
-                .push(violation.with_labels(|node| world.label(node)).happened_at(world.now));
+                .push(violation.with_labels(|node| world.hosts.label(node)).happened_at(world.now));
         }
     }
 }

@@ -198,7 +198,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     }
 
     let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)
-        .map_err(|why| cluster.world.rejected(why))?;
+        .map_err(|why| cluster.world.hosts.rejected(why))?;
     let mut members = Vec::new();
     for (id, zone) in (1..).zip(cluster.world.config.zones.zones()).take(given) {
         members.push(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes, zone });
@@ -258,7 +258,7 @@ pub(super) fn recover(
                 report.notes.push(become_read_only(&cluster.world, &file).to_owned());
                 return Ok(());
             }
-            Err(error) if !cluster.world.nodes.is_empty() => return Err(error),
+            Err(error) if !cluster.world.hosts.is_empty() => return Err(error),
             _ => {}
         }
     }
@@ -268,7 +268,7 @@ pub(super) fn recover(
         report.notes.extend(resumed_change_notes(cluster, &found));
     }
 
-    let nodes = cluster.world.ids_where(|_, _| true);
+    let nodes = cluster.world.hosts.ids_where(|_, _| true);
     let mut timer = WaitTimer::new(cluster.world.now);
     let notes = cluster.run_until(|cluster| poll_settled(cluster, &nodes, &mut timer))?;
     report.notes.extend(notes);
@@ -278,8 +278,10 @@ pub(super) fn recover(
 /// Returns the latest topology from `newest` on in which a ring change is in progress.
 fn unfinished_change(world: &World, newest: &Arc<Topology>) -> Option<Arc<Topology>> {
     // The next leader may also commit a change that was only proposed.
-    let proposals =
-        world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    let proposals = world
+        .hosts
+        .agents()
+        .filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
     proposals
         .chain([newest])
         .filter(|topology| topology.epoch() >= newest.epoch() && topology.stage().is_some())
@@ -399,15 +401,15 @@ fn start_recovered(
 /// still serve.
 fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
     cluster.with_node(id, |node, now| node.adopt(now, topology));
-    let Some(process) = cluster.world.process(id) else { return Ok(()) };
+    let Some(process) = cluster.world.hosts.process(id) else { return Ok(()) };
     if process.replica().commit(Durability::Synced).is_ok() {
         return Ok(());
     }
 
-    match cluster.world.wal_error(id) {
+    match cluster.world.hosts.wal_error(id) {
         Some(StorageError::DiskFull { .. }) => Ok(()),
         Some(failure) => Err(Error::Storage(failure)),
-        None => Err(Error::NodeDown { label: cluster.world.label(id) }),
+        None => Err(Error::NodeDown { label: cluster.world.hosts.label(id) }),
     }
 }
 
@@ -417,7 +419,7 @@ fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<
 /// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no
 /// leader.
 fn become_read_only(world: &World, file: &str) -> &'static str {
-    for (_, process) in world.processes() {
+    for (_, process) in world.hosts.processes() {
         process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
     }
     "the disk is full, so the cluster is read-only; free some space, then start kvsim again"

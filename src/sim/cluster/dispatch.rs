@@ -63,7 +63,7 @@ impl Cluster {
                 }
             }
             SimEvent::Reboot { node } => {
-                let restart = AdminCommand::Restart { label: self.world.label(node) };
+                let restart = AdminCommand::Restart { label: self.world.hosts.label(node) };
                 // An error is expected: the node may have been started or removed meanwhile, and
                 // its disk may fail.
                 drop(self.start_admin(restart));
@@ -81,7 +81,7 @@ impl Cluster {
     /// Kills a node or cuts its power. Returns false if it was down already, or if its files could
     /// not be cut.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
-        let label = self.world.label(node);
+        let label = self.world.hosts.label(node);
         if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
     }
 
@@ -103,7 +103,7 @@ impl Cluster {
 
         // Handling an output may call the node again, or remove it. So each round looks the node up
         // anew.
-        while let Some(process) = self.world.process_mut(id) {
+        while let Some(process) = self.world.hosts.process_mut(id) {
             process.node.swap_outputs(&mut outputs);
             if outputs.is_empty() {
                 self.world.schedule_work(id, &mut self.observers);
@@ -136,7 +136,7 @@ impl Cluster {
                 self.world.newest = self.world.newest.max(entry.version)
             }
             NodeEvent::Adopted => {
-                let Some(process) = self.world.process_mut(node) else { return };
+                let Some(process) = self.world.hosts.process_mut(node) else { return };
                 process.is_serving = is_in_own_topology(&process.node);
             }
             NodeEvent::Maintained(_)
@@ -195,7 +195,7 @@ impl Cluster {
         let removal = self.changes.end(&mut self.world, &mut self.observers, change, outcome);
         if let Some(removal) = removal {
             for id in &removal.nodes {
-                if let Some(host) = self.world.nodes.get_mut(id) {
+                if let Some(host) = self.world.hosts.get_mut(*id) {
                     host.is_retiring = true;
                 }
                 self.with_node(*id, Node::leave);

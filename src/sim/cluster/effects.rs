@@ -91,11 +91,16 @@ impl Effects {
 /// the first put too.
 pub(super) fn is_electing(world: &World) -> bool {
     let follows = |id| {
-        world.agent(id).and_then(Agent::leader).is_some_and(|leader| world.is_ready_to_lead(leader))
+        world
+            .hosts
+            .agent(id)
+            .and_then(Agent::leader)
+            .is_some_and(|leader| world.hosts.is_ready_to_lead(leader))
     };
-    let is_writing = |id| world.store(id).is_some_and(|store| !store.staged_records().is_empty());
+    let is_writing =
+        |id| world.hosts.store(id).is_some_and(|store| !store.staged_records().is_empty());
     let voters = &world.topology.record().voters;
-    voters.iter().any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
+    voters.iter().any(|&id| world.hosts.is_readable(id) && (!follows(id) || is_writing(id)))
 }
 
 pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
@@ -106,9 +111,10 @@ pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
 
 /// Returns true if `observer` believes `node` dead, although both run and reach each other.
 pub(super) fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
-    let runs = |id| world.is_responsive(id) && world.wal_absence(id) != Some(Absence::Stopped);
-    !world.is_believed_alive(observer, node)
+    let runs =
+        |id| world.is_responsive(id) && world.hosts.wal_absence(id) != Some(Absence::Stopped);
+    !world.hosts.is_believed_alive(observer, node)
         && runs(observer)
         && runs(node)
-        && !world.are_partitioned(observer, node)
+        && !world.network.are_partitioned(observer, node)
 }

@@ -94,7 +94,7 @@ impl FaultInjection for Cluster {
 
     fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
         let id = self.changes.prepare_crash(&self.world, label)?;
-        let syncs_always = self.world.store(id).is_some_and(|store| store.boot().is_none());
+        let syncs_always = self.world.hosts.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
         Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes, syncs_always })
     }
@@ -145,27 +145,34 @@ impl FaultInjection for Cluster {
         }
 
         // During a partition each side keeps its own version, so no conflict is resolved yet.
-        let is_whole = !self.world.faults.is_partitioned();
+        let is_whole = !self.world.network.is_partitioned();
         let conflicts =
             if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
 
-        // Healing restarts no node, so the operator is told which ones still need a restart.
+        let notes = self.notes_after_heal(scope, &ended);
+        HealReport { ended, conflicts: loss_reports(&self.world, conflicts.iter()), notes }
+    }
+}
+
+impl Cluster {
+    /// Tells the operator what a heal has left as it was: it restarts no node, and takes back no
+    /// version from a skewed clock.
+    fn notes_after_heal(&self, scope: HealScope, ended: &[Fault]) -> Vec<String> {
         let mut notes = Vec::new();
         if matches!(scope, HealScope::Disk | HealScope::All) {
-            notes.extend(self.world.nodes.keys().filter_map(|id| self.world.disk_note(*id)));
+            notes.extend(self.world.hosts.ids().filter_map(|id| self.world.disk_note(*id)));
         }
         if scope == HealScope::All {
-            let given_up = self.world.given_up();
-            for label in
-                self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label))
-            {
-                notes.push(format!("{label} is still down; `restart {label}` brings it back"));
+            let given_up = self.world.hosts.given_up();
+            for label in self.world.hosts.down_nodes() {
+                if !given_up.contains(&label) {
+                    notes.push(format!("{label} is still down; `restart {label}` brings it back"));
+                }
             }
         }
         if ended.iter().any(|fault| matches!(fault, Fault::Skew { .. })) {
             notes.extend(self.world.future_versions_note());
         }
-
-        HealReport { ended, conflicts: loss_reports(&self.world, conflicts.iter()), notes }
+        notes
     }
 }

@@ -50,9 +50,9 @@ impl SimHistory {
         started: &Result<OperationId, Error>,
     ) {
         if ticket.is_some() {
-            let chosen = self.coordinator.and_then(|node| world.labels.get(&node));
+            let chosen = self.coordinator.and_then(|node| world.hosts.labels().get(&node));
             // A node that is down is not chosen, even if the request names it.
-            let named = || world.labels.values().find(|label| Some(&***label) == via);
+            let named = || world.hosts.labels().values().find(|label| Some(&***label) == via);
             if let Some(label) = chosen.or_else(named) {
                 self.recorder.note_node(ticket, label);
             }

@@ -134,11 +134,11 @@ impl<'a> Inspector<'a> {
     pub fn leader(&self) -> LeaderReport {
         let world = self.world;
         let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
-        let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
+        let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.hosts.term_of(*id));
         let term = match leader {
-            Some(leader) => world.term_of(leader),
+            Some(leader) => world.hosts.term_of(leader),
             None => {
-                let terms = observers(world).map(|(id, _)| world.term_of(id));
+                let terms = observers(world).map(|(id, _)| world.hosts.term_of(id));
                 terms.max().unwrap_or(world.ready_term)
             }
         };
@@ -153,16 +153,19 @@ impl<'a> Inspector<'a> {
         let voters = world.topology.record().voters.iter();
         let members = world.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: leader.map(|id| world.label(id)),
-            is_ready: leader.is_some_and(|leader| world.is_ready_to_lead(leader)),
+            leader: leader.map(|id| world.hosts.label(id)),
+            is_ready: leader.is_some_and(|leader| world.hosts.is_ready_to_lead(leader)),
             term,
             epoch: world.topology.epoch(),
             voters: voters
-                .map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) })
+                .map(|voter| VoterReport {
+                    id: world.hosts.label(*voter),
+                    state: world.state(*voter),
+                })
                 .collect(),
             critical_zone: critical_zone(world),
-            lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
-            known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
+            lost_votes: world.hosts.labels_of(members.filter(|id| world.hosts.has_lost_vote(**id))),
+            known_to: world.hosts.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
             absence: if leader.is_none() { Some(no_leader_reason(world)) } else { None },
         }
@@ -187,9 +190,9 @@ impl<'a> Inspector<'a> {
             {
                 let id = match label {
                     Some(label) => label.to_string(),
-                    None => world.label(node),
+                    None => world.hosts.label(node),
                 };
-                let as_seen_by = world.label(observer);
+                let as_seen_by = world.hosts.label(observer);
                 rows.insert(
                     (node, observer),
                     MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by },
@@ -202,18 +205,21 @@ impl<'a> Inspector<'a> {
         let mut notes = Vec::new();
         if seen_by.is_none() {
             notes = down_note(
-                &world.down_nodes(),
+                &world.hosts.down_nodes(),
                 "its view is not shown",
                 "their views are not shown",
             );
-            for (id, _) in world.processes() {
+            for (id, _) in world.hosts.processes() {
                 if world.faults.is_paused(id) {
-                    notes.push(format!("{} is paused, so its view is not shown", world.label(id)));
+                    notes.push(format!(
+                        "{} is paused, so its view is not shown",
+                        world.hosts.label(id)
+                    ));
                 }
             }
         }
         for &(id, _) in &observers {
-            notes.extend(outage_note(&world.label(id), world.state(id)));
+            notes.extend(outage_note(&world.hosts.label(id), world.state(id)));
         }
 
         Ok(MembersReport {
@@ -256,7 +262,7 @@ impl<'a> Inspector<'a> {
         };
         let report = input.measure(options, &|| world.check_interrupt())?;
         let notes = down_note(
-            &world.down_nodes(),
+            &world.hosts.down_nodes(),
             "keys that only it holds are not counted",
             "keys that only they hold are not counted",
         );
@@ -288,9 +294,12 @@ impl<'a> Inspector<'a> {
     /// E133 for an unknown node. An [interrupt](super::SessionControl::set_interrupt) ends it.
     pub fn log_report(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
         let world = self.world;
-        let id = world.find(label)?;
-        let Some(host) = world.nodes.get(&id) else {
-            return Err(Error::UnknownNode { label: label.to_owned(), known: world.members() });
+        let id = world.hosts.find(label)?;
+        let Some(host) = world.hosts.get(id) else {
+            return Err(Error::UnknownNode {
+                label: label.to_owned(),
+                known: world.hosts.members(),
+            });
         };
         let limit = limit.min(MAX_ROWS);
 
@@ -299,7 +308,7 @@ impl<'a> Inspector<'a> {
         let mut follower = WalFollower::default();
         follower.read_each(
             &*world.dir.disk(),
-            &world.wal_identity(host),
+            &world.dir.directory.wal_identity(&host.label),
             usize::MAX,
             &mut |record| {
                 scan.add(record);
@@ -307,7 +316,7 @@ impl<'a> Inspector<'a> {
             },
         );
         world.check_interrupt()?;
-        let staged = world.store(id).map(Store::staged_records).unwrap_or_default();
+        let staged = world.hosts.store(id).map(Store::staged_records).unwrap_or_default();
         let unwritten = staged.len() as u64;
         for record in staged {
             scan.add(record);
@@ -324,7 +333,7 @@ impl<'a> Inspector<'a> {
             progress: WalProgress {
                 appended: last,
                 written,
-                synced: world.synced_sequence(host, &follower),
+                synced: world.dir.synced_sequence(host, &follower),
             },
             records: obsolete.len() as u64,
             obsolete: obsolete.iter().flatten().count() as u64,
@@ -345,9 +354,12 @@ impl<'a> Inspector<'a> {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
-        let id = self.world.find(label)?;
-        let store =
-            self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
+        let id = self.world.hosts.find(label)?;
+        let store = self
+            .world
+            .hosts
+            .store(id)
+            .ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
         let describe = |key| {
             let value = store.cached(&key)?;
             let is_expired = store.expiry(&key).is_some_and(|at| at <= self.world.now);
@@ -362,18 +374,21 @@ impl<'a> Inspector<'a> {
     /// Adds to `report` the replicas that stored the write after it was acknowledged.
     pub fn add_late_replicas(&self, report: &mut WriteReport) {
         let Ok(key) = Key::new(&report.key) else { return };
-        let has_write = |node| match self.world.held_of(node, &key) {
+        let has_write = |node| match self.world.hosts.held_of(node, &key) {
             Some((version, is_written)) if version == report.version => is_written,
             // An update that was retried keeps its id under a newer version.
             _ => self
                 .world
+                .hosts
                 .entry_at(node, &key)
                 .flatten()
                 .is_some_and(|entry| entry.id() == report.version),
         };
         let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
-        report.late =
-            others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
+        report.late = others
+            .filter(|node| self.world.hosts.find(node).is_ok_and(has_write))
+            .cloned()
+            .collect();
     }
 
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was
@@ -395,7 +410,7 @@ impl<'a> Inspector<'a> {
         node: Option<&str>,
         kind: Option<&str>,
     ) -> Result<Vec<EventReport>, Error> {
-        let node = node.map(|label| self.world.find(label)).transpose()?;
+        let node = node.map(|label| self.world.hosts.find(label)).transpose()?;
         let kind = match kind {
             Some(name) => {
                 let named =
@@ -496,13 +511,13 @@ impl LogScan {
 pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
     let members = world.topology.nodes();
     let has_zones = has_zones(&members);
-    let nodes = world.nodes.iter().map(|(&id, host)| {
+    let nodes = world.hosts.iter().map(|(&id, host)| {
         let member = members.iter().find(|member| member.id == id);
         let tokens = member.map_or(0, |member| member.vnodes);
         let zone = if has_zones { member.map(|member| member.zone.clone()) } else { None };
         let replica = host.process.as_ref().map(|process| process.replica());
-        let report = NodeReport::new(world.label(id), world.state(id), tokens, replica);
-        (id, NodeReport { zone, faults: world.faults_of(id), ..report })
+        let report = NodeReport::new(world.hosts.label(id), world.state(id), tokens, replica);
+        (id, NodeReport { zone, faults: world.faults.of_node(id, &world.hosts), ..report })
     });
     StatsReport::new(nodes, stored, world.topology.ring(), world.clients.counts())
 }
@@ -527,7 +542,7 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
 
     let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
     let mut by_reason = BTreeMap::<_, Vec<String>>::new();
-    for (id, label, _) in world.running() {
+    for (id, label, _) in world.hosts.running() {
         let owned = owned.get(&id).copied().unwrap_or(0);
         let held = stored.copies.get(&id).copied().unwrap_or(0);
         let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
@@ -546,17 +561,17 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
 
 fn why_behind(world: &World, id: NodeId) -> String {
     let is_for_it = |key: &Key| world.topology.is_replica(id, key.token());
-    let sender = world.processes().find(|(_, process)| {
+    let sender = world.hosts.processes().find(|(_, process)| {
         let mut unconfirmed = process.node.tasks().filter(|task| !task.has_confirmed(id));
         unconfirmed.any(|task| task.write().is_some() && is_for_it(task.key()))
             || process.node.hints().targets().any(|target| target == id)
     });
     let sender = sender.map(|(sender, _)| sender);
 
-    let is_cut_off = sender.is_some_and(|sender| world.are_partitioned(sender, id));
-    let why = if is_cut_off || !world.faults.is_prompt(id) || !world.is_readable(id) {
+    let is_cut_off = sender.is_some_and(|sender| world.network.are_partitioned(sender, id));
+    let why = if is_cut_off || !world.faults.is_prompt(id) || !world.hosts.is_readable(id) {
         "a fault is holding up writes"
-    } else if world.is_recovering(id) {
+    } else if world.hosts.is_recovering(id) {
         "the leader has not restored lost data yet"
     } else if sender.is_some() {
         "writes are still on their way (`advance` delivers them)"
@@ -568,24 +583,24 @@ fn why_behind(world: &World, id: NodeId) -> String {
 
 /// Returns the nodes that can be asked.
 fn observers(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
-    world.agents().filter(|(id, _)| !world.faults.is_paused(*id))
+    world.hosts.agents().filter(|(id, _)| !world.faults.is_paused(*id))
 }
 
 fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
-    let id = world.find_running(label)?;
+    let id = world.hosts.find_running(label)?;
     observers(world)
         .find(|(other, _)| *other == id)
         .ok_or_else(|| Error::NodePaused { label: label.to_owned() })
 }
 
 fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
-    let leader = agent.leader().map(|leader| world.label(leader));
-    LeaderView { node: world.label(id), leader, term: agent.election().term() }
+    let leader = agent.leader().map(|leader| world.hosts.label(leader));
+    LeaderView { node: world.hosts.label(id), leader, term: agent.election().term() }
 }
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
-    let is_up = |node| !world.is_down(node);
+    let is_up = |node| !world.hosts.is_down(node);
     let value_of =
-        |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
+        |node, key: &_| world.check_interrupt().and_then(|()| world.hosts.stored_value(node, key));
     RingPlan::new(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

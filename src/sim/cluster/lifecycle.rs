@@ -33,7 +33,7 @@ impl Cluster {
 
         let config = NodeConfig { topology, contact, ..self.world.node_config(id, &member.label) };
         if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
-            self.world.nodes.remove(&id);
+            self.world.hosts.remove(id);
             return Err(match error {
                 Error::Storage(error) => error.during_creation().into(),
                 other => other,
@@ -50,12 +50,12 @@ impl Cluster {
         &mut self,
         label: &str,
     ) -> Result<(NodeId, RestartReport), Error> {
-        let id = self.world.find(label)?;
+        let id = self.world.hosts.find(label)?;
         if self.world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
-        let was_down = self.world.is_down(id);
-        if self.world.wal_error(id).is_some() {
+        let was_down = self.world.hosts.is_down(id);
+        if self.world.hosts.wal_error(id).is_some() {
             // A failed log stays stopped for the life of its process, so that process has to end
             // first.
             self.kill(label)?;
@@ -63,22 +63,12 @@ impl Cluster {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
 
-        let started = self.world.replace_log_if_missing(label).and_then(|missing| {
-            let mut config = self.world.node_config(id, label);
-            // The operator sees that there is no other node, and says so.
-            config.is_alone = self.world.nodes.len() == 1;
-            // An interrupted restart must change nothing, so ignore interrupts once a process has
-            // been killed.
-            if was_down {
-                config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
-            }
-            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.wal))
-        });
-        let (missing, log) = started.inspect_err(|error| {
+        let (missing, recovered) = self.reopen(id, label, was_down).inspect_err(|error| {
             if !error.is_interrupt() {
                 self.observers.observe(&self.world, Observation::RestartFailed { node: id, error });
             }
         })?;
+        let log = recovered.wal;
 
         self.observers.expect_gossip();
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
@@ -89,7 +79,7 @@ impl Cluster {
         let mut notes = self.world.dir.directory.take_notes();
         notes.extend(missing);
         notes.extend(log.note(label));
-        if self.world.has_lost_vote(id) {
+        if self.world.hosts.has_lost_vote(id) {
             notes.push(format!(
                 "{label} has lost synced records, so it neither votes nor serves requests until \
                  the leader has restored it"
@@ -102,6 +92,29 @@ impl Cluster {
             ));
         }
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
+    }
+
+    /// Starts a node from its log, or from an empty one if that is missing. Returns the note on a
+    /// missing log, and the recovered state.
+    fn reopen(
+        &mut self,
+        id: NodeId,
+        label: &str,
+        was_down: bool,
+    ) -> Result<(Option<String>, RecoveredState), Error> {
+        let missing = self.world.replace_log_if_missing(label)?;
+
+        let mut config = self.world.node_config(id, label);
+        // The operator sees that there is no other node, and says so.
+        config.is_alone = self.world.hosts.len() == 1;
+        // An interrupted restart must change nothing, so ignore interrupts once a process has been
+        // killed.
+        if was_down {
+            config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
+        }
+
+        let recovered = self.start_process(config, &mut TopologyCache::default())?;
+        Ok((missing, recovered))
     }
 
     /// Opens a node on its disk, and carries out its first outputs.
@@ -125,7 +138,7 @@ impl Cluster {
         }
 
         self.world.clock_logged = now;
-        for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
+        for id in self.world.hosts.ids_where(|id, _| self.world.is_responsive(id)) {
             self.with_node(id, |node, _| node.note_clock(now));
         }
     }
@@ -134,9 +147,8 @@ impl Cluster {
 /// Makes the first running voter campaign at once. Nodes that start together have no leader to wait
 /// for.
 pub(super) fn hurry_election(cluster: &mut Cluster) {
-    if let Some(&first) =
-        cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter))
-    {
+    let voters = &cluster.world.topology.record().voters;
+    if let Some(&first) = voters.iter().find(|voter| !cluster.world.hosts.is_down(**voter)) {
         cluster.with_node(first, Node::hurry);
     }
 }

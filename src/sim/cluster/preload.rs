@@ -85,11 +85,13 @@ impl Cluster {
 /// enough others for the level `least`.
 fn choose_route(world: &World, key: &Key, least: Level) -> Option<RequestOptions> {
     let replicas = world.topology.replicas(key.token()).as_slice();
-    let can_write = |node: &NodeId| world.is_responsive(*node) && world.is_readable(*node);
+    let can_write = |node: &NodeId| world.is_responsive(*node) && world.hosts.is_readable(*node);
     let writable = || replicas.iter().copied().filter(can_write);
     let reached_by = |from: NodeId| {
         writable().filter(move |&to| {
-            to == from || (!world.are_partitioned(from, to) && world.is_believed_alive(from, to))
+            to == from
+                || (!world.network.are_partitioned(from, to)
+                    && world.hosts.is_believed_alive(from, to))
         })
     };
 
@@ -101,7 +103,11 @@ fn choose_route(world: &World, key: &Key, least: Level) -> Option<RequestOptions
     let healthy = reached_by(coordinator).filter(|node| world.faults.is_prompt(*node)).count();
     let level =
         Level::ALL.into_iter().rfind(|level| level.need(replicas.len()) == healthy.max(needed));
-    Some(RequestOptions { level, via: Some(world.label(coordinator)), ..RequestOptions::default() })
+    Some(RequestOptions {
+        level,
+        via: Some(world.hosts.label(coordinator)),
+        ..RequestOptions::default()
+    })
 }
 
 /// The puts in flight at once. It is well below [`MAX_IN_FLIGHT`](super::MAX_IN_FLIGHT).

@@ -145,12 +145,13 @@ fn describe_request(
         Some(RequestSender::Commit(name)) => Some(name.clone()),
         _ => None,
     };
-    let is_running = world.process(coordinator).is_some_and(|process| process.node.owes_answer(id));
+    let is_running =
+        world.hosts.process(coordinator).is_some_and(|process| process.node.owes_answer(id));
     Some(InFlightReport {
         operation: request.operation,
         key: request.key.bytes().to_vec(),
         transaction,
-        coordinator: world.label(coordinator),
+        coordinator: world.hosts.label(coordinator),
         is_orphan: !is_running && !world.faults.is_paused(coordinator),
         phase: trace.phases(id).pop().map(|last| last.phase.name()),
         intents,

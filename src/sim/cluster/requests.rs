@@ -67,7 +67,7 @@ impl Clients<'_> {
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 
-        let epoch = match self.world.process(coordinator) {
+        let epoch = match self.world.hosts.process(coordinator) {
             Some(process) => process.replica().topology_epoch(),
             None => Default::default(),
         };
@@ -89,7 +89,7 @@ impl Clients<'_> {
         };
         self.observers.observe(self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
-        if let Some(host) = self.world.nodes.get_mut(&coordinator) {
+        if let Some(host) = self.world.hosts.get_mut(coordinator) {
             host.in_flight += 1;
         }
 
@@ -164,7 +164,7 @@ impl Clients<'_> {
     pub(super) fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) -> bool {
         let Some(client) = self.world.clients.open.remove(&id) else { return false };
         let took = self.world.now.since(client.started);
-        if let Some(host) = self.world.nodes.get_mut(&client.coordinator) {
+        if let Some(host) = self.world.hosts.get_mut(client.coordinator) {
             // The host may be a later one with the same id.
             host.in_flight = host.in_flight.saturating_sub(1);
         }
@@ -213,10 +213,10 @@ fn choose_coordinator(
     via: Option<&str>,
 ) -> Result<NodeId, Error> {
     if is_write {
-        world.check_room()?;
+        world.hosts.check_room()?;
     }
     if let Some(label) = via {
-        return world.find_coordinator(label);
+        return world.hosts.find_coordinator(label);
     }
 
     let replicas = world.topology.replicas(key.token()).as_slice();
@@ -226,7 +226,7 @@ fn choose_coordinator(
 
     let mut first_hanging = None;
     for &id in replicas {
-        if !world.nodes.get(&id).is_some_and(|host| host.is_serving()) {
+        if !world.hosts.get(id).is_some_and(|host| host.is_serving()) {
             continue;
         }
         if !world.is_known_to_hang(id) {
@@ -240,7 +240,7 @@ fn choose_coordinator(
 
     let missing = replicas
         .iter()
-        .map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)))
+        .map(|&id| (world.hosts.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)))
         .collect();
     let needed = level.need(replicas.len());
     Err(Error::NoQuorum { is_write, needed, reachable: 0, missing })
@@ -248,7 +248,7 @@ fn choose_coordinator(
 
 /// Returns `node`, unless it already coordinates [`MAX_IN_FLIGHT`] operations.
 fn check_not_busy(world: &World, node: NodeId) -> Result<NodeId, Error> {
-    match world.nodes.get(&node) {
+    match world.hosts.get(node) {
         Some(host) if host.in_flight >= MAX_IN_FLIGHT => {
             Err(Error::Busy { in_flight: host.in_flight })
         }

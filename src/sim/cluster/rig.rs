@@ -90,7 +90,7 @@ impl Rig<'_> {
     /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory
     /// disk.
     pub fn make_names_volatile(&mut self) {
-        self.world.faults.lost_names.get_or_insert(0);
+        self.world.dir.make_names_volatile();
     }
 
     /// Fsyncs and closes every healthy WAL. The nodes keep running.

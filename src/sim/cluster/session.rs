@@ -89,17 +89,19 @@ impl SessionControl<'_> {
 
     /// Takes one note for each node that the leader has restored in the background.
     pub fn take_restores(&mut self) -> Vec<String> {
-        let tasks = self.changes.take_tasks().into_iter();
-        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
-        complete
-            .filter_map(|(task, outcome)| settle::task_note(self.world, task, &outcome))
-            .collect()
+        let mut notes = Vec::new();
+        for (task, outcome) in self.changes.take_tasks() {
+            if let ChangeOutcome::Complete(_) = outcome {
+                notes.extend(settle::task_note(self.world, task, &outcome));
+            }
+        }
+        notes
     }
 
     /// Like [`check`](super::Cluster::check), but returns `None` after an interrupt. If the logs
     /// are large, it calls `progress` with the percent done.
     pub fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
-        let is_long = self.world.log_bytes() > LONG_CHECK_BYTES;
+        let is_long = self.world.hosts.log_bytes() > LONG_CHECK_BYTES;
         check_state(self.world, self.changes, self.observers, &mut |percent| {
             if is_long {
                 progress(percent);
@@ -131,22 +133,20 @@ impl SessionControl<'_> {
             return Ok(change);
         }
 
-        let World { config, nodes, .. } = self.world;
+        let World { config, hosts, .. } = self.world;
         match setting {
             Setting::CacheEntries(entries) => {
                 config.cache_entries = entries;
-                change.evicted = nodes
-                    .values_mut()
-                    .filter_map(|host| host.node_mut())
-                    .map(|node| node.set_cache_entries(entries) as u64)
-                    .sum();
+                change.evicted =
+                    hosts.nodes_mut().map(|node| node.set_cache_entries(entries) as u64).sum();
             }
             Setting::Sync(policy) => change.notes = set_sync(self.world, policy)?,
             Setting::Capacity(None) => {
-                if config.capacity.take().is_some_and(|old| old != Capacity::new(old.rate)) {
-                    change.notes.push(
-                        "the other settings for busy nodes are back to their defaults".to_owned(),
-                    );
+                if let Some(old) = config.capacity.take()
+                    && old != Capacity::new(old.rate)
+                {
+                    let note = "the other settings for busy nodes are back to their defaults";
+                    change.notes.push(note.to_owned());
                 }
             }
             Setting::Capacity(Some(rate)) => {
@@ -160,10 +160,7 @@ impl SessionControl<'_> {
             }
             Setting::Hedge(hedge) => {
                 config.hedge = hedge;
-                nodes
-                    .values_mut()
-                    .filter_map(|host| host.node_mut())
-                    .for_each(|node| node.set_hedge(hedge));
+                hosts.nodes_mut().for_each(|node| node.set_hedge(hedge));
             }
             Setting::Timeout(timeout) => config.timeout = timeout,
             Setting::Vnodes(_) => return Err(unsupported("a change of the virtual nodes")),
@@ -184,11 +181,14 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
     world.config.sync = policy;
 
     let mut unsynced = Vec::new();
-    for id in world.ids_where(|_, _| true) {
-        let label = world.label(id);
+    for id in world.hosts.ids_where(|_, _| true) {
+        let label = world.hosts.label(id);
         let boot = world.dir.boot_id(&label);
-        if world.process_mut(id).is_none_or(|process| process.node.set_sync(policy, boot).is_err())
-        {
+        let is_synced = match world.hosts.process_mut(id) {
+            Some(process) => process.node.set_sync(policy, boot).is_ok(),
+            None => false,
+        };
+        if !is_synced {
             unsynced.push(label);
         }
     }

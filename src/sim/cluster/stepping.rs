@@ -53,7 +53,7 @@ impl Cluster {
         } else {
             end
         };
-        while self.world.has_event_by(until) {
+        while self.world.queue.has_event_by(until) {
             if self.is_interrupted() {
                 self.log_clock();
                 return;
@@ -72,7 +72,7 @@ impl Cluster {
     /// time in the past changes nothing.
     #[doc(hidden)]
     pub fn advance_part(&mut self, until: Time) {
-        while self.world.has_event_by(until) {
+        while self.world.queue.has_event_by(until) {
             self.step();
         }
         self.observers.observe(&self.world, Observation::Stepping);
@@ -83,7 +83,7 @@ impl Cluster {
     /// the stop time. Returns true if an event ran.
     pub(super) fn step_until_stop(&mut self) -> bool {
         if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
-            && !self.world.has_event_by(at)
+            && !self.world.queue.has_event_by(at)
         {
             self.advance_part(at);
             return false;
@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     fn step_before(&mut self, deadline: Time) -> bool {
-        self.world.has_event_by(deadline) && self.step_until_stop()
+        self.world.queue.has_event_by(deadline) && self.step_until_stop()
     }
 
     /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is
@@ -118,7 +118,8 @@ impl Cluster {
     pub fn step_events(&mut self, count: u64) -> Vec<EventReport> {
         let before = self.observers.trace.total();
         let until = self.world.now + STEP_TIMEOUT;
-        while self.observers.trace.total() - before < count && self.world.has_event_by(until) {
+        while self.observers.trace.total() - before < count && self.world.queue.has_event_by(until)
+        {
             if self.is_interrupted() || !self.step_until_stop() {
                 break;
             }
@@ -144,6 +145,7 @@ impl Cluster {
     /// Returns the client operations that the responsive nodes coordinate.
     fn running_operations(&self) -> impl Iterator<Item = OperationId> {
         self.world
+            .hosts
             .processes()
             .filter(|(id, _)| self.world.is_responsive(*id))
             .flat_map(|(_, process)| process.node.operations())
@@ -210,7 +212,8 @@ impl Cluster {
     pub fn shut_down(&mut self) -> Result<(), Error> {
         let healthy = self
             .world
-            .ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
+            .hosts
+            .ids_where(|id, _| self.world.is_responsive(id) && self.world.hosts.is_readable(id));
         let deadline = self.world.now + MAX_WAIT;
         self.workload.end_arrivals(&mut self.world);
         while self.has_unfinished_work() && self.world.now < deadline && !self.is_interrupted() {
@@ -220,15 +223,15 @@ impl Cluster {
         // Injected faults end with the session. They must not keep the real files from being
         // synced.
         self.heal(HealScope::Disk);
-        for store in healthy.iter().filter_map(|id| self.world.store(*id)) {
+        for store in healthy.iter().filter_map(|id| self.world.hosts.store(*id)) {
             // A failed compaction leaves the log as it was, or stops it.
             let _ = store.finish_compactions(|| self.is_interrupted());
         }
 
         for id in healthy {
             // A log on a full disk has synced what it acknowledged.
-            if self.world.has_real_disk_failure(id)
-                && let Some(error) = self.world.wal_error(id)
+            if self.world.hosts.has_real_disk_failure(id)
+                && let Some(error) = self.world.hosts.wal_error(id)
                 && error.code() != ErrorCode::DiskFull
             {
                 return Err(error.into());
@@ -239,10 +242,12 @@ impl Cluster {
 
     fn has_unfinished_work(&self) -> bool {
         let world = &self.world;
-        let mut running = world.processes().filter(|(id, _)| world.is_responsive(*id));
+        let mut running = world.hosts.processes().filter(|(id, _)| world.is_responsive(*id));
         let has_work = running.any(|(id, process)| {
             let can_take = |to| {
-                world.is_responsive(to) && world.is_readable(to) && !world.are_partitioned(id, to)
+                world.is_responsive(to)
+                    && world.hosts.is_readable(to)
+                    && !world.network.are_partitioned(id, to)
             };
             process.node.operations().next().is_some()
                 || process.node.hints().targets().any(can_take)

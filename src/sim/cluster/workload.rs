@@ -83,7 +83,7 @@ impl WorkloadState {
         observers: &Observers,
         options: ClientsOptions,
     ) -> Result<KeySet, Error> {
-        if world.nodes.is_empty() {
+        if world.hosts.is_empty() {
             return Err(Error::NoNodes);
         }
         Workload::check(options, world.config.max_value)?;
@@ -197,7 +197,7 @@ impl WorkloadState {
             None => Key::new(key),
         };
 
-        let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
+        let mut serving = world.hosts.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !world.is_known_to_hang(*node));
         let index = clients.rng.below(serving.len().max(1) as u64) as usize;
         // If the list is empty, the request names no coordinator, and the cluster chooses one or
@@ -207,7 +207,7 @@ impl WorkloadState {
             Some(node) => world.network.round_trip(node, &mut clients.rng),
             None => Duration::ZERO,
         };
-        let via = node.map(|node| world.label(node));
+        let via = node.map(|node| world.hosts.label(node));
         let options = RequestOptions {
             level: clients.workload.options.level,
             via,
@@ -346,7 +346,7 @@ struct WorkDone {
 impl WorkDone {
     fn capture(world: &World) -> WorkDone {
         let busy =
-            world.nodes.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
+            world.hosts.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
         WorkDone { at: world.now, busy }
     }
 
@@ -354,7 +354,7 @@ impl WorkDone {
     /// queue.
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
-        let work = world.nodes.iter().rev().map(|(id, host)| {
+        let work = world.hosts.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
             (host.queue.busy_time(world.now) - before, host)
         });

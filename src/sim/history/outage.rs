@@ -84,36 +84,57 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
 /// An outage lies between two successes. It excludes unobserved time: before the first request, and
 /// after the last failure if no client was waiting then.
 fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
+    // A period is a run of failures and the success that ends it. The last may lack a success.
     // Iterate backwards, because a request that ends after an outage may have been waiting during
     // it.
-    let mut longest: Option<Outage> = None;
-    let mut first_request: Option<Moment> = None;
     let mut periods =
         by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
-    while let Some(period) = periods.next() {
-        // A period is a run of failures and the success that ends it. The last may lack a success.
-        let last_success =
-            periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
-        let (last, failures) = period.split_last()?;
-        let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
-        first_request =
-            failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
+    let mut longest: Option<Outage> = None;
+    // The earliest start of a request in the periods visited so far.
+    let mut earliest_start: Option<Moment> = None;
 
-        let until = match failures.last() {
-            // The history ends during the outage.
-            _ if last.is_unavailable => last.end,
-            // No client was waiting after the last failure.
-            Some(failure) if failure.end < waiting_since => failure.end,
-            Some(_) => last.end,
-            None => continue,
+    while let Some(period) = periods.next() {
+        let (last, failures) = period.split_last().expect("`split_inclusive` yields no empty part");
+
+        // Since this moment, some request that outlasts `failures` has been waiting.
+        let waiting_since = match earliest_start {
+            Some(start) => start.min(last.start),
+            None => last.start,
         };
-        let from = first_request.max(last_success)?;
-        let outage = Outage { from: from.time, length: until.since(from), key: None };
-        if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
-            longest = Some(outage);
+        let first_request = failures.iter().map(|it| it.start).fold(waiting_since, Moment::min);
+        earliest_start = Some(first_request);
+
+        let Some(until) = outage_end(failures, last, waiting_since) else { continue };
+        // The outage begins with the first request, but not before the previous success.
+        let from = match periods.peek().and_then(|earlier| earlier.last()) {
+            Some(success) => first_request.max(success.end),
+            None => first_request,
+        };
+
+        // The earlier outage wins a tie.
+        let length = until.since(from);
+        if longest.as_ref().is_none_or(|longest| length >= longest.length) {
+            longest = Some(Outage { from: from.time, length, key: None });
         }
     }
     longest
+}
+
+/// Returns the end of the outage in a period of `failures` and one `last` operation, or `None` if
+/// no request failed in it.
+fn outage_end(
+    failures: &[&RecordedOp],
+    last: &RecordedOp,
+    waiting_since: Moment,
+) -> Option<Moment> {
+    // The history ends during the outage.
+    if last.is_unavailable {
+        return Some(last.end);
+    }
+
+    // If no client was waiting after the last failure, nobody saw how long the outage went on.
+    let failure = failures.last()?;
+    if failure.end < waiting_since { Some(failure.end) } else { Some(last.end) }
 }
 
 const MIN_CALM: Duration = Duration::SECOND;
@@ -133,11 +154,13 @@ mod tests {
             longest_outage(history, Action::is_write)
                 .map(|outage| (outage.from.0, outage.length.as_micros()))
         };
+
         assert_eq!(outage(&[]), None);
         assert_eq!(
             outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]),
             Some((10, 20))
         );
+
         let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
         assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
         assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), None, "latency is no outage");

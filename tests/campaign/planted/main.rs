@@ -152,6 +152,7 @@ fn each_bug_is_caught_by_its_check() {
         "{:4} {:8} {:16} {:>6} {:>5}  {}",
         "bug", "check", "found by", "seeds", "green", "what it does"
     );
+
     let mut green = Green::default();
     let mut wrong = Vec::new();
     for bug in Bug::ALL.iter().copied().filter(is_wanted) {
@@ -159,6 +160,7 @@ fn each_bug_is_caught_by_its_check() {
             Search::Runs(runs) => (runs.name, in_runs(bug, runs, &mut green)),
             Search::Test(name) => ("test", in_test(bug, name)),
         };
+
         let seeds =
             median(&found.seeds).map_or_else(|| "-".to_owned(), |median| median.to_string());
         let others: Vec<String> =
@@ -179,6 +181,7 @@ fn each_bug_is_caught_by_its_check() {
         );
         wrong.extend(found.wrong.into_iter().map(|why| format!("{}: {why}", bug.name())));
     }
+
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 

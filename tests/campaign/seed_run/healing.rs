@@ -244,7 +244,7 @@ impl SeedRun<'_> {
     /// majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
         if self.outcome.faults.contains_key(DiskCorruption::Backup.name())
-            || self.cluster.world_view().has_unnoticed_loss()
+            || self.cluster.world_view().hosts.has_unnoticed_loss()
         {
             // A node that runs on a backup, or took damage for a torn tail, loses its vote only
             // when another node has noticed that.
@@ -280,8 +280,8 @@ impl SeedRun<'_> {
         // names both cases.
         let world = self.cluster.world_view();
         let mut members = world.topology.record().survivors(&BTreeSet::new()).into_iter();
-        let has_intact_log =
-            members.any(|member| !world.is_down(member.id) && !world.has_lost_vote(member.id));
+        let has_intact_log = members
+            .any(|member| !world.hosts.is_down(member.id) && !world.hosts.has_lost_vote(member.id));
         if self.has_lost_ring()
             && (!has_intact_log || matches!(error, Error::ChangeForgotten { .. }))
         {
@@ -300,14 +300,14 @@ impl SeedRun<'_> {
     /// topology. An error alone proves nothing, because a broken command could always return it.
     fn has_lost_ring(&self) -> bool {
         let world = self.cluster.world_view();
-        let lacks_ring = |node| match world.agent(node) {
-            Some(agent) if !world.has_lost_vote(node) => {
+        let lacks_ring = |node| match world.hosts.agent(node) {
+            Some(agent) if !world.hosts.has_lost_vote(node) => {
                 agent.election().committed().epoch() < world.topology.epoch()
             }
             _ => self.cluster.is_damaged(node) || world.is_given_up(node),
         };
         let members = world.topology.record().survivors(&BTreeSet::new());
-        world.nodes().any(|node| self.cluster.is_damaged(*node))
+        world.hosts.ids().any(|node| self.cluster.is_damaged(*node))
             && members.iter().all(|member| lacks_ring(member.id))
     }
 

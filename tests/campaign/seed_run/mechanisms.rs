@@ -50,7 +50,7 @@ impl SeedRun<'_> {
         // the time of its write.
         let world = self.cluster.world_view();
         let has_kept_hints = |version: Version| {
-            world.process(version.coordinator).is_some_and(|it| it.started < version.time)
+            world.hosts.process(version.coordinator).is_some_and(|it| it.started < version.time)
         };
         let stale = convergence::stale_replica(&world, |version| {
             only != Mechanism::Hints || has_kept_hints(version)

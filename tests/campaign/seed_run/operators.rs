@@ -33,11 +33,14 @@ impl SeedRun<'_> {
     pub(super) fn await_detection(&mut self, labels: &[String]) {
         let deadline = self.cluster.now() + self.cluster.world_view().belief_bound();
         let is_unnoticed = |world: &WorldView| {
-            let mut dead = world
-                .nodes()
-                .filter(|id| world.is_down(**id) && labels.contains(&world.label(**id)));
+            let mut dead = world.hosts.ids().filter(|id| {
+                world.hosts.is_down(**id) && labels.contains(&world.hosts.label(**id))
+            });
             dead.any(|id| {
-                world.agents().any(|(observer, _)| world.is_believed_alive(observer, *id))
+                world
+                    .hosts
+                    .agents()
+                    .any(|(observer, _)| world.hosts.is_believed_alive(observer, *id))
             })
         };
         while self.cluster.now() < deadline && is_unnoticed(&self.cluster.world_view()) {

@@ -228,6 +228,7 @@ impl SeedRun<'_> {
             errors: self.clients.answers.values().sum::<u64>() - successes,
             requests: self.cluster.replica_requests(),
             log_bytes: world
+                .hosts
                 .processes()
                 .map(|(_, process)| process.replica().store().stats().log_bytes)
                 .sum(),

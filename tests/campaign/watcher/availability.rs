@@ -60,12 +60,15 @@ impl Watcher {
         let half_time = started + world.config.timeout / 2;
         let was_refused_late =
             || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
-        let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
+        let was_held_up = || world.faults.clock_set_back > half_time && was_refused_late();
 
         let hedges_in_time = world.config.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
-                self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults_are_off()));
+                self.hit(
+                    Probe::ServedDespiteFaults,
+                    u64::from(!world.faults.are_off(world.network)),
+                );
                 return;
             }
             Ok(Outcome::Contended { .. }) => return,
@@ -209,7 +212,7 @@ impl Impairments {
 
     /// Like [`Impairments::running_since`], but the node may be a little slow.
     fn present_since(&self, world: &WorldView, node: NodeId) -> Time {
-        if world.nodes().any(|other| *other == node) {
+        if world.hosts.ids().any(|other| *other == node) {
             self.ended(&[Impairment::Absent(node), Impairment::Disk(node)])
         } else {
             Time::NEVER
@@ -246,29 +249,32 @@ impl Impairments {
 
     fn update(&mut self, world: &WorldView) {
         let mut lasting: Vec<Impairment> =
-            world.cuts().iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
+            world.network.cuts().iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
         let mut add_if = |is_on: bool, impairment: Impairment| {
             if is_on {
                 lasting.push(impairment);
             }
         };
-        let (loss, latency) = (world.loss_rate(), world.latency());
+        let (loss, latency) = (world.network.loss_rate(), world.network.latency());
         let max_delay_ms = if loss > 0.0 { FAST_MS } else { TOLERATED_MS };
         add_if(loss > MAX_LOSS || !is_within(latency, max_delay_ms), Impairment::Network);
         add_if(loss > 0.0 || !is_within(latency, FAST_MS), Impairment::Degraded);
-        add_if(loss > 0.0 || world.damage_rate() > 0.0, Impairment::Gossip);
+        add_if(loss > 0.0 || world.network.damage_rate() > 0.0, Impairment::Gossip);
         let tolerated_factor =
             if loss == 0.0 && *latency == Latency::NETWORK { TOLERATED_FACTOR } else { 1.0 };
-        for &node in world.nodes() {
+        for &node in world.hosts.ids() {
             let disk = Impairment::Disk(node);
-            add_if(world.is_down(node), Impairment::Absent(node));
+            add_if(world.hosts.is_down(node), Impairment::Absent(node));
             // Healing the disk does not revive a log that has failed, so then this lasts until the
             // process ends.
-            add_if(world.wal_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
-            add_if(world.has_rotten_record(node), disk);
-            add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
-            add_if(world.is_recovering(node), Impairment::Recovering(node));
-            for fault in world.faults_of(node) {
+            add_if(
+                world.hosts.wal_error(node).is_some() && self.ended(&[disk]) == Time::NEVER,
+                disk,
+            );
+            add_if(world.faults.has_rotten_record(node), disk);
+            add_if(world.hosts.has_lost_vote(node), Impairment::RolledBack(node));
+            add_if(world.hosts.is_recovering(node), Impairment::Recovering(node));
+            for fault in world.faults.of_node(node, world.hosts) {
                 let impairment = match fault {
                     Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => disk,
                     Fault::Slow { factor, .. } if factor <= tolerated_factor => {

@@ -57,7 +57,7 @@ impl ChangeTraffic {
         if self.change != Some(change) {
             self.start(world, change);
         }
-        if world.agent(sent.from).is_some_and(|leader| !leader.membership().is_up(sent.to)) {
+        if world.hosts.agent(sent.from).is_some_and(|leader| !leader.membership().is_up(sent.to)) {
             self.on_death(sent.to);
         }
 
@@ -218,7 +218,7 @@ impl Watcher {
     /// Checks that a clear has deleted all that was acknowledged before it `started`.
     pub fn check_clear_covers(&self, world: &WorldView, started: Time) -> Option<Violation> {
         let cleared = world.topology.record().cleared_before;
-        world.newest_versions(&[]).into_iter().find_map(|(key, held)| {
+        world.hosts.newest_versions(&[]).into_iter().find_map(|(key, held)| {
             world
                 .acks
                 .newest(&key)
@@ -260,12 +260,12 @@ impl Watcher {
             }
         };
 
-        let is_calm = world.faults_delay_nothing()
+        let is_calm = world.faults.delay_nothing(world.network)
             && world.network_sound_since().is_some_and(|since| since < started);
         let was_sound = |node| {
             let faults =
                 [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
-            world.process(node).is_some() && self.impairments.ended(&faults) < started
+            world.hosts.process(node).is_some() && self.impairments.ended(&faults) < started
         };
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;

@@ -31,10 +31,12 @@ impl Watcher {
     /// Checks a node that considers itself elected.
     pub fn on_elected(&mut self, world: &WorldView, node: NodeId, term: u64) {
         let committed = &world.topology.record().voters[..];
-        let own = world.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
+        let own =
+            world.hosts.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
         // The voters that an appointment replaces have no say in it.
         let newest = Epoch(world.topology.epoch().0 + 1);
         let is_appointed = world
+            .hosts
             .agent(node)
             .and_then(|agent| agent.election().appointment())
             .is_some_and(|it| it.epoch() > newest);
@@ -61,7 +63,7 @@ impl Watcher {
         // This has to be asked before `on_agreed` adds the topology to the chain.
         let is_new = self.moves.record(record.epoch) != Some(record);
         if is_new {
-            let found = self.check_commit(world, node, world.term_of(node), record);
+            let found = self.check_commit(world, node, world.hosts.term_of(node), record);
             self.findings.extend(found);
         }
         self.findings.extend(self.moves.on_agreed(node, record));
@@ -80,7 +82,7 @@ impl Watcher {
         message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
-        let agent = world.agent(node)?;
+        let agent = world.hosts.agent(node)?;
         let AgentMessage::Election(message) = message else {
             return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
         };
@@ -96,7 +98,7 @@ impl Watcher {
 
     /// ELECT-2, ELECT-3 and MEM-5: checks the effect of a message on its receiver.
     pub fn after_message(&mut self, world: &WorldView, node: NodeId, before: StateBefore) {
-        let Some(agent) = world.agent(node) else { return };
+        let Some(agent) = world.hosts.agent(node) else { return };
         match before {
             StateBefore::Election { term, is_from_leader, state } => {
                 let after = voter_state(agent);
@@ -126,7 +128,7 @@ impl Watcher {
             self.findings.extend(check_elected(electing, world.leaders().count()));
         }
 
-        let Some(agent) = world.agent(node) else { return };
+        let Some(agent) = world.hosts.agent(node) else { return };
         let view = believed(agent, world.monotonic());
         let epoch = self.epochs.get(&node).copied();
         // A view that has not changed is checked again now and then, since the truth changes with
@@ -181,7 +183,7 @@ impl Watcher {
 
     /// MEM-3: checks the incarnation that a node gossips. Returns `None` if it was checked before.
     pub fn check_incarnation(&mut self, world: &WorldView, node: NodeId) -> Option<Vec<Violation>> {
-        let process = world.process(node)?;
+        let process = world.hosts.process(node)?;
         let incarnation = process.agent().membership().incarnation();
         if self.gossip.has_announced(node, process.started, incarnation) {
             return None;
@@ -209,7 +211,7 @@ impl Watcher {
             }
         }
 
-        let adopted = world.topology_at(owner);
+        let adopted = world.hosts.topology_at(owner);
         let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
         let truth = GroundTruth {
             is_removed,
@@ -221,7 +223,7 @@ impl Watcher {
 
     /// RING-7: checks that a node adopts only committed topologies.
     pub fn check_epoch(&mut self, world: &WorldView, node: NodeId) -> Option<Violation> {
-        let replica = world.process(node)?.replica();
+        let replica = world.hosts.process(node)?.replica();
         let epoch = replica.topology_epoch();
         // An epoch from before the watcher was turned on has no record to compare with.
         let is_new =

@@ -42,7 +42,7 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
 
     let work = |node: NodeId| {
         work_of(world, node, &present, absent).map(|(found, expected)| {
-            Violation::new(Invariant::Av2, world.label(node), found, expected)
+            Violation::new(Invariant::Av2, world.hosts.label(node), found, expected)
         })
     };
     present.iter().copied().find_map(work)
@@ -62,21 +62,21 @@ pub(crate) fn stale_replica(
     world: &WorldView,
     is_due: impl Fn(Version) -> bool,
 ) -> Option<Violation> {
-    world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(
+    world.hosts.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(
         |(key, newest)| {
             let is_stale = |node: &&NodeId| {
-                let Some(replica) = world.sound_replica(**node) else { return false };
-                match world.version_at(**node, &key) {
+                let Some(replica) = world.hosts.sound_replica(**node) else { return false };
+                match world.hosts.version_at(**node, &key) {
                     Some(held) => held < newest,
                     None => replica.knows_deleted(&key, newest).is_none(),
                 }
             };
             let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
-            let subject = format!("{}: its copy of {}", world.label(node), shown(&key));
+            let subject = format!("{}: its copy of {}", world.hosts.label(node), shown(&key));
             Some(Violation::new(
                 Invariant::Av2,
                 subject,
-                shown_version(world.version_at(node, &key)),
+                shown_version(world.hosts.version_at(node, &key)),
                 newest,
             ))
         },
@@ -87,24 +87,26 @@ pub(crate) fn stale_replica(
 /// believed alive.
 pub(crate) fn is_at_rest(cluster: &Cluster) -> bool {
     let world = cluster.world_view();
-    let all = || world.nodes().copied();
-    let is_believed =
-        |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
+    let all = || world.hosts.ids().copied();
+    let is_believed = |node| {
+        all().all(|observer| observer == node || world.hosts.is_believed_alive(observer, node))
+    };
     let is_quiet = cluster.inspect().ring_change().is_none() && !world.has_slow_commit();
     is_quiet && all().all(|node| world.is_settled(node) && is_believed(node))
 }
 
 /// Returns true if all nodes that are up have the same view of the membership.
 pub(crate) fn is_agreed(world: &WorldView) -> bool {
-    let mut views = world.agents().map(|(_, agent)| believed(agent, world.monotonic()));
+    let mut views = world.hosts.agents().map(|(_, agent)| believed(agent, world.monotonic()));
     views.next().is_none_or(|first| views.all(|view| view == first))
 }
 
 /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's
 /// replicas, in every topology that one of them may still use.
 pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
-    let is_present =
-        |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
+    let is_present = |node: &&NodeId| {
+        !absent.contains(&world.hosts.label(**node)) && !world.hosts.is_down(**node)
+    };
     let can_elect = |voters: &[NodeId]| {
         voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len()
     };
@@ -118,17 +120,20 @@ pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
     };
 
     let known = world
+        .hosts
         .agents()
         .map(|(_, agent)| agent.election().committed().epoch())
         .min()
         .unwrap_or_default();
-    let accepted =
-        world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+    let accepted = world
+        .hosts
+        .agents()
+        .filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
     let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
     has_quorum(world.topology.record())
-        && world.agents().all(|(_, agent)| !agent.election().has_lost_vote())
+        && world.hosts.agents().all(|(_, agent)| !agent.election().has_lost_vote())
         // A witness may tell it at any time, and then it stops serving.
-        && !world.has_unnoticed_loss()
+        && !world.hosts.has_unnoticed_loss()
         && open.all(|accepted| {
             has_quorum(accepted.topology.record()) && can_elect(&accepted.former)
         })
@@ -136,10 +141,10 @@ pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
 
 /// Describes a running node that has an intent or a record of a transaction.
 pub(crate) fn unfinished_transaction(world: &WorldView) -> Option<Violation> {
-    world.processes().find_map(|(node, process)| {
+    world.hosts.processes().find_map(|(node, process)| {
         let (key, _) = process.replica().store().unfinished().pop_first()?;
         let found = format!("an intent or a record under {}", key.bytes().escape_ascii());
-        Some(Violation::new(Invariant::Av2, world.label(node), found, "none"))
+        Some(Violation::new(Invariant::Av2, world.hosts.label(node), found, "none"))
     })
 }
 
@@ -150,7 +155,7 @@ fn work_of(
     present: &[NodeId],
     absent: &[String],
 ) -> Option<(&'static str, &'static str)> {
-    let Some(process) = world.process(node) else { return Some(("it down", "it up")) };
+    let Some(process) = world.hosts.process(node) else { return Some(("it down", "it up")) };
     let replica = process.replica();
     // A sweep may wait for an absent node, and begin again.
     let must_end = |operation| operation != OperationId::BACKGROUND || absent.is_empty();
@@ -161,7 +166,7 @@ fn work_of(
             "the newest epoch",
         ),
         (
-            present.iter().any(|other| !world.is_believed_alive(node, *other)),
+            present.iter().any(|other| !world.hosts.is_believed_alive(node, *other)),
             "a live node dead in its view",
             "it alive",
         ),
@@ -205,14 +210,15 @@ fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
 /// reach.
 fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let floor =
-        world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
-    floor.is_some_and(|floor| world.nodes().any(|node| floor.time > world.now_at(*node)))
+        world.hosts.process(node).and_then(|process| process.replica().knows_deleted(key, version));
+    floor.is_some_and(|floor| world.hosts.ids().any(|node| floor.time > world.now_at(*node)))
 }
 
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
 fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Violation> {
-    all_entries(world.store(node)?).find_map(|(key, entry)| {
-        let held_by = |other: NodeId| world.store(other).and_then(|store| store.peek(&key).ok()?);
+    all_entries(world.hosts.store(node)?).find_map(|(key, entry)| {
+        let held_by =
+            |other: NodeId| world.hosts.store(other).and_then(|store| store.peek(&key).ok()?);
         let differs = |other: &&NodeId| match held_by(**other) {
             // Each replica turns an expired value into a tombstone in its own time.
             Some(held)
@@ -230,7 +236,7 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
                 false
             }
             // Only a repair with all nodes lets every replica drop what is deleted or has expired.
-            None => entry.visible(world.now).is_some() || present.len() == world.nodes().len(),
+            None => entry.visible(world.now).is_some() || present.len() == world.hosts.ids().len(),
         };
 
         let replicas = world.topology.replicas(key.token()).as_slice().iter();
@@ -240,12 +246,12 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
             Some(version) if version == entry.version => "another value or expiry".to_owned(),
             version => shown_version(version),
         };
-        let subject = format!("{}: its copy of {}", world.label(*other), shown(&key));
+        let subject = format!("{}: its copy of {}", world.hosts.label(*other), shown(&key));
         Some(Violation::new(
             Invariant::Av2,
             subject,
             found,
-            format!("version {} as on {}", entry.version, world.label(node)),
+            format!("version {} as on {}", entry.version, world.hosts.label(node)),
         ))
     })
 }

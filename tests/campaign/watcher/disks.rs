@@ -27,7 +27,7 @@ pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Ve
 
 /// Returns the promises on a node's disk. If the last of them is synced, no image has to be opened.
 pub fn promises_on_disk(world: &WorldView, node: NodeId) -> Option<VoterPromises> {
-    let synced = world.store(node).filter(|store| world.is_synced(node, store.ballot_end()));
+    let synced = world.hosts.store(node).filter(|store| world.is_synced(node, store.ballot_end()));
     synced
         .and_then(written_promises)
         .or_else(|| world.after_power_loss(node).map(|(_, promises, _)| promises))

@@ -113,9 +113,9 @@ impl Watcher {
         loop {
             let confirmations = self.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
-                if world.sound_replica(node).is_some() {
+                if world.hosts.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
-                    if confirmations.has_noticed_damage && !world.has_lost_vote(node) {
+                    if confirmations.has_noticed_damage && !world.hosts.has_lost_vote(node) {
                         (confirmations.was_damaged, confirmations.has_noticed_damage) =
                             (false, false);
                         self.last_loss = world.now;
@@ -169,14 +169,14 @@ impl Watcher {
         key: &Key,
         (version, epoch): Confirmation,
     ) -> bool {
-        let held = world.version_at(node, key);
+        let held = world.hosts.version_at(node, key);
         if held >= Some(version) {
             return false;
         }
 
         let is_deleted = world.acks.may_be_deleted_since(key, version, world.latest_clock());
         let cleared_there =
-            world.topology_at(node).map(|topology| topology.record().cleared_before);
+            world.hosts.topology_at(node).map(|topology| topology.record().cleared_before);
         let is_cleared =
             Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
         // A delete excuses only an absent key. With an older version in its place, a deleted value
@@ -211,13 +211,13 @@ impl Watcher {
     pub fn on_restart(&mut self, world: &WorldView, node: NodeId, found_damage: bool) {
         let confirmations = self.confirmations(node);
         confirmations.unanswered.clear();
-        confirmations.has_noticed_damage = world.has_lost_vote(node);
+        confirmations.has_noticed_damage = world.hosts.has_lost_vote(node);
 
         // Recovering is normal after a power loss that could take unsynced writes. A lost vote
         // never is.
         let may_have_lost = confirmations.has_lost_power;
         let has_lost_data =
-            world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
+            world.hosts.has_lost_vote(node) || (world.hosts.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let found = if found_damage { "a damaged log" } else { "that it has lost records" };
             self.findings
@@ -249,7 +249,7 @@ impl Watcher {
 
     /// Returns the losses of a running node that no injected fault explains.
     pub fn losses_of(&self, world: &WorldView, node: NodeId) -> Vec<Violation> {
-        let Some(store) = world.store(node) else { return Vec::new() };
+        let Some(store) = world.hosts.store(node) else { return Vec::new() };
         let mut findings = Vec::new();
         if store.failure().is_some()
             && self.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER
@@ -284,7 +284,7 @@ impl Watcher {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
         self.election_history.forget_leader(node);
-        let Some(process) = world.process(node) else { return };
+        let Some(process) = world.hosts.process(node) else { return };
 
         let missing = world.acks.acked().filter(|(_, write)| write.at() < process.started).find(
             |(key, write)| {
@@ -322,7 +322,7 @@ impl Watcher {
         let mut live = world.acks.live(world.latest_clock());
         let missing = live.find(|(key, write)| {
             let explains = |node: NodeId| {
-                let cannot_give = dead.contains(&node) || world.sound_replica(node).is_none();
+                let cannot_give = dead.contains(&node) || world.hosts.sound_replica(node).is_none();
                 (cannot_give && self.has_held(node, key, write.version))
                     || world.may_have_lost(node, key, write.version)
             };
@@ -367,7 +367,7 @@ fn missing_version(
     key: &Key,
     version: Version,
 ) -> Violation {
-    let found = shown_version(world.version_at(node, key));
+    let found = shown_version(world.hosts.version_at(node, key));
     Violation::new(invariant, subject, found, format!("version {version} or newer")).by(&[node])
 }
 

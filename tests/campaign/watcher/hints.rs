@@ -43,7 +43,7 @@ impl HintTraffic {
         let (RequestId::Hint { id, .. }, Request::Put { .. }) = (sent.request_id, request) else {
             return None;
         };
-        let hints = world.process(sent.from)?.node.hints();
+        let hints = world.hosts.process(sent.from)?.node.hints();
         self.in_flight.insert(id, world.now);
         self.in_flight.retain(|id, _| hints.kept(*id).is_some());
 
@@ -60,7 +60,7 @@ impl HintTraffic {
         if count > window {
             return Some(finding(format!("{count} in flight"), format!("at most {window}")));
         }
-        let is_alive = world.is_believed_alive(sent.from, sent.to);
+        let is_alive = world.hosts.is_believed_alive(sent.from, sent.to);
         (!is_alive)
             .then(|| finding("a target that it believes dead".to_owned(), "a live one".to_owned()))
     }
@@ -73,7 +73,7 @@ impl HintTraffic {
         answer: &Result<Reply, Refusal>,
     ) {
         let (RequestId::Hint { run, id, sent }, Some(process)) =
-            (envelope.request_id, world.process(envelope.to))
+            (envelope.request_id, world.hosts.process(envelope.to))
         else {
             return;
         };
@@ -106,7 +106,7 @@ impl HintTraffic {
     /// Checks that `keeper` has sent the hints that this event has made due.
     pub fn after_event(&mut self, world: &WorldView, keeper: NodeId) -> Option<Violation> {
         std::mem::take(&mut self.due).into_iter().find_map(|(target, named)| {
-            let process = world.process(keeper)?;
+            let process = world.hosts.process(keeper)?;
             let (hints, topology) = (process.node.hints(), process.replica().topology());
             if topology.epoch() < named {
                 let found = format!("epoch {}", topology.epoch().0);
@@ -117,7 +117,8 @@ impl HintTraffic {
             }
 
             // During a ring change, hints for former owners may fill the window.
-            let may_send = topology.stage().is_none() && world.is_believed_alive(keeper, target);
+            let may_send =
+                topology.stage().is_none() && world.hosts.is_believed_alive(keeper, target);
             let has_hint =
                 hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
             let may_pause =
@@ -140,7 +141,7 @@ impl HintTraffic {
 
 /// Checks the running totals by which `keeper` limits the bytes of its hints.
 pub(super) fn check_bytes(world: &WorldView, keeper: NodeId) -> Option<Violation> {
-    let mut totals = world.process(keeper)?.node.hints().recount();
+    let mut totals = world.hosts.process(keeper)?.node.hints().recount();
     let (target, total, recount) = totals.find(|(_, total, recount)| total != recount)?;
     Some(
         Violation::new(Invariant::Hint1, "the bytes of its hints", total, recount)
@@ -151,7 +152,7 @@ pub(super) fn check_bytes(world: &WorldView, keeper: NodeId) -> Option<Violation
 /// Checks the number of hints that `keeper` has.
 pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Violation> {
     let (kept, capacity) =
-        (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
+        (world.hosts.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
     (kept > capacity as u64).then(|| {
         Violation::new(Invariant::Hint3, "keeps hints", kept, format!("at most {capacity}"))
             .by(&[keeper])

@@ -12,7 +12,7 @@ use super::Watcher;
 impl Watcher {
     /// See [`Watch::linearizable_since`](super::Watch::linearizable_since).
     pub fn linearizable_since(&self, world: &WorldView) -> Time {
-        if world.nodes().any(|node| self.is_damaged(*node))
+        if world.hosts.ids().any(|node| self.is_damaged(*node))
             || may_remove_writes(world, world.topology)
         {
             return Time::NEVER;
@@ -38,7 +38,7 @@ impl Watcher {
     pub fn note_lost_votes(&mut self, world: &WorldView, node: NodeId, is_unaware: bool) {
         if is_unaware {
             self.elections.on_lost(node);
-        } else if world.has_lost_vote(node) {
+        } else if world.hosts.has_lost_vote(node) {
             self.elections.on_forgotten(node);
         }
     }

@@ -71,7 +71,7 @@ impl Watcher {
 
         let Request::Discard { epoch, ranges } = request else { return };
         let Some(process) =
-            world.process(node).filter(|up| up.replica().topology().epoch() == *epoch)
+            world.hosts.process(node).filter(|up| up.replica().topology().epoch() == *epoch)
         else {
             return;
         };
@@ -103,12 +103,13 @@ impl Watcher {
     /// not ask the dead.
     fn note_versions_to_copy(&mut self, world: &WorldView, topology: &Topology) {
         let epoch = topology.epoch();
-        let can_give =
-            |node| world.sound_replica(node).is_some() && !topology.record().dead.contains(&node);
+        let can_give = |node| {
+            world.hosts.sound_replica(node).is_some() && !topology.record().dead.contains(&node)
+        };
         for (key, write) in world.acks.acked() {
             let holds = |node| can_give(node) && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
-                let holders = world.nodes().copied().filter(|node| holds(*node));
+                let holders = world.hosts.ids().copied().filter(|node| holds(*node));
                 let holders =
                     holders.filter_map(|node| Some((node, world.generation(node)?))).collect();
                 self.to_copy.push((key.clone(), write.version, holders));
@@ -136,9 +137,9 @@ impl Watcher {
             // fault, or has it on its disk.
             let holds = |node| {
                 has_version(world, node, &key, version)
-                    || (world.sound_replica(node).is_none()
+                    || (world.hosts.sound_replica(node).is_none()
                         && (had(node) || world.may_have_lost(node, &key, version)))
-                    || (world.is_down(node) && on_disk(node, &key) >= Some(version))
+                    || (world.hosts.is_down(node) && on_disk(node, &key) >= Some(version))
             };
 
             // A version that was never committed ends with its process. KV-2 checks what a restart
@@ -188,7 +189,8 @@ impl Watcher {
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
             let holds = |node| {
-                world.sound_replica(node).is_some() && has_version(world, node, key, copy.version)
+                world.hosts.sound_replica(node).is_some()
+                    && has_version(world, node, key, copy.version)
             };
             // Owners end a TTL at different times, so some may have purged the value before this
             // node has. And damage can bring an old copy back to a former owner, long after the
@@ -196,6 +198,7 @@ impl Watcher {
             let has_purged = |node| {
                 is_gone
                     && world
+                        .hosts
                         .sound_replica(node)
                         .is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
@@ -217,7 +220,7 @@ impl Watcher {
         let version = world.acks.due(key)?;
         let holds = |node| {
             has_version(world, node, key, version)
-                || (world.is_down(node) && write.confirmed().contains(node))
+                || (world.hosts.is_down(node) && write.confirmed().contains(node))
         };
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
@@ -227,7 +230,7 @@ impl Watcher {
 /// Returns true if the table of a running node has this version of `key` or a newer one, even if
 /// its log has failed.
 fn has_version(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
-    let Some(store) = world.store(node) else { return false };
+    let Some(store) = world.hosts.store(node) else { return false };
     let range = [TokenRange { first: key.token(), last: key.token() }];
     // Several keys can have one token, so the key is compared too.
     let entries = store.versions(&range, None, usize::MAX).0;

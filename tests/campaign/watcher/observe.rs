@@ -139,7 +139,7 @@ impl Watcher {
                 }
             }
             Observation::WritingOff(dead) => {
-                self.on_forced_removal(world, dead, &world.newest_versions(dead))
+                self.on_forced_removal(world, dead, &world.hosts.newest_versions(dead))
             }
             _ => {}
         }
@@ -158,6 +158,7 @@ impl Watcher {
         // maintenance is due.
         if let SimEvent::Timer { node, .. } = *event
             && world
+                .hosts
                 .process(node)
                 .is_some_and(|process| process.node.maintenance_at() <= world.monotonic())
         {
@@ -203,7 +204,7 @@ impl Watcher {
                     sender: (envelope.from, envelope.request_id),
                     versions: self.before_merge(world, envelope),
                     may_end_recovery: matches!(request, Request::Restored { .. })
-                        && world.is_recovering(node),
+                        && world.hosts.is_recovering(node),
                 });
             }
             Body::Answer(answer) => {
@@ -213,7 +214,7 @@ impl Watcher {
 
                 // The node forgets a hint once it is delivered, so the hint is copied before the
                 // node sees the answer.
-                if let Some(process) = world.process(node)
+                if let Some(process) = world.hosts.process(node)
                     && let Some(id) =
                         process.node.hints().answered_by(envelope.from, envelope.request_id)
                     && let Some((target, key, version)) = process.node.hints().kept(id)
@@ -238,13 +239,17 @@ impl Watcher {
         match message {
             MessageNotes::Request { sender, versions, may_end_recovery } => {
                 self.after_merge(world, node, sender, versions);
-                if may_end_recovery && !world.is_recovering(node) {
+                if may_end_recovery && !world.hosts.is_recovering(node) {
                     self.on_restored(world, node);
                 }
             }
             MessageNotes::Agent(before) => self.after_message(world, node, before),
             MessageNotes::HintAnswer { hint, delivered } => {
-                if world.process(node).is_some_and(|process| hints_delivered(process) > delivered) {
+                if world
+                    .hosts
+                    .process(node)
+                    .is_some_and(|process| hints_delivered(process) > delivered)
+                {
                     self.on_hint_delivered(node, hint);
                 }
             }
@@ -305,7 +310,7 @@ impl Watcher {
     }
 
     fn before_process_end(&mut self, world: &WorldView, node: NodeId) {
-        if world.wal_error(node).is_some_and(|error| error.code() == ErrorCode::DiskFull) {
+        if world.hosts.wal_error(node).is_some_and(|error| error.code() == ErrorCode::DiskFull) {
             // Its incarnation is not durable, so the next process may gossip the same one.
             self.gossip.on_created(node);
         }
@@ -324,7 +329,7 @@ impl Watcher {
 fn involves_agent(world: &WorldView, event: &SimEvent) -> bool {
     match event {
         SimEvent::Timer { node, .. } => {
-            world.agent(*node).is_some_and(|agent| agent.wake_at() <= world.monotonic())
+            world.hosts.agent(*node).is_some_and(|agent| agent.wake_at() <= world.monotonic())
         }
         SimEvent::Committed { .. } => true,
         SimEvent::Arrive { envelope, .. } => {
@@ -335,7 +340,7 @@ fn involves_agent(world: &WorldView, event: &SimEvent) -> bool {
 }
 
 fn tombstones(world: &WorldView, node: NodeId) -> u64 {
-    world.store(node).map_or(0, |store| store.stats().tombstones)
+    world.hosts.store(node).map_or(0, |store| store.stats().tombstones)
 }
 
 fn hints_delivered(process: &HostProcess) -> u64 {

@@ -329,7 +329,7 @@ impl Exchange {
             world.network_sound_since().is_some_and(|since| since < client.started);
         self.began_well
             && is_undisturbed
-            && world.last_disruption() < client.started
+            && world.faults.last_disruption < client.started
             && !self.has_refusal()
             && is_all_well(world, client)
     }
@@ -516,7 +516,7 @@ impl Exchange {
     fn wrong_error(&self, world: &WorldView, client: &PendingClient) -> Option<Mismatch> {
         // A node that learns of its rollback ends all its operations. So does the last node when it
         // leaves.
-        let has_stopped = world.has_lost_vote(client.coordinator)
+        let has_stopped = world.hosts.has_lost_vote(client.coordinator)
             || world.topology.record().next_members().is_empty();
         let is_early = !world.has_passed(client.started, world.config.timeout) && !has_stopped;
 
@@ -581,7 +581,7 @@ fn wrong_first_request(
     client: &PendingClient,
     owners: Replicas,
 ) -> Option<Mismatch> {
-    let is_alive = |node: NodeId| world.is_believed_alive(sent.from, node);
+    let is_alive = |node: NodeId| world.hosts.is_believed_alive(sent.from, node);
     let (alive, quorum) = (
         owners.as_slice().iter().filter(|node| is_alive(**node)).count(),
         needed(client.request.level, &owners),
@@ -607,7 +607,7 @@ fn wrong_refusal(
         .replicas
         .as_slice()
         .iter()
-        .filter(|node| world.is_believed_alive(client.coordinator, **node))
+        .filter(|node| world.hosts.is_believed_alive(client.coordinator, **node))
         .count();
     (alive >= usize::from(set.need))
         .then(|| (format!("{alive} live replicas in its view"), format!("fewer than {}", set.need)))
@@ -629,11 +629,14 @@ fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
     let WorldView { config, test_options, .. } = world;
     let is_sound = |node: &NodeId| {
         let is_current = world
+            .hosts
             .sound_replica(*node)
             .is_some_and(|replica| replica.topology_epoch() == client.epoch);
-        is_current && world.is_readable(*node) && world.is_believed_alive(client.coordinator, *node)
+        is_current
+            && world.hosts.is_readable(*node)
+            && world.hosts.is_believed_alive(client.coordinator, *node)
     };
-    world.faults_delay_nothing()
+    world.faults.delay_nothing(world.network)
         && config.latency == Latency::NETWORK
         && !test_options.rare_branches
         && config.capacity.is_none()

@@ -54,8 +54,9 @@ impl PeerKnowledge {
             self.marks.insert(from, (run, claim.synced));
         }
         // A node forgets the marks of removed nodes.
-        let is_wrong =
-            seen_in != run && claim.first < seen && !world.agent(to)?.membership().is_removed(from);
+        let is_wrong = seen_in != run
+            && claim.first < seen
+            && !world.hosts.agent(to)?.membership().is_removed(from);
         is_wrong.then(|| {
             let [found, seen] = [claim.first, seen]
                 .map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
@@ -92,7 +93,7 @@ impl PeerKnowledge {
                 };
                 // The voters of a new proposal have had no time to answer. It may follow this
                 // heartbeat in the same event.
-                let election = world.agent(node)?.election();
+                let election = world.hosts.agent(node)?.election();
                 let accepted = election.hard_state().accepted.as_ref()?;
                 self.proposal.filter(|(sent, at)| {
                     *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at)
@@ -170,14 +171,14 @@ impl PeerKnowledge {
 }
 
 fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
-    let process = world.process(node)?;
+    let process = world.hosts.process(node)?;
     let report = process.agent().membership().self_report(node);
     let (told, own) = (
         (report.epoch, report.condition),
         (process.replica().topology_epoch(), process.replica().condition()),
     );
     // A failed log may have recorded only a part of a change.
-    (told != own && world.is_readable(node)).then(|| {
+    (told != own && world.hosts.is_readable(node)).then(|| {
         let [found, expected] =
             [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
         Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node])
@@ -185,7 +186,7 @@ fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
 }
 
 fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Violation> {
-    let health = |node| Some(world.agent(leader)?.membership().self_report(node).condition);
+    let health = |node| Some(world.hosts.agent(leader)?.membership().self_report(node).condition);
     let (node, name, has_cause) = match task {
         LeaderTask::HandOff(node) => (node, "hand-off", health(node)?.has_foreign_data),
         LeaderTask::Restore(node) => (node, "restore", health(node)?.recovering),

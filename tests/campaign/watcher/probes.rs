@@ -137,7 +137,7 @@ impl Watcher {
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
             (Probe::NameLost, world.lost_names()),
-            (Probe::HeldUntilNextTerm, world.released_by_term()),
+            (Probe::HeldUntilNextTerm, world.faults.released_by_term),
             (Probe::ReadRepair, world.read_repairs()),
             (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),
@@ -159,11 +159,11 @@ impl Watcher {
 
     /// Counts the situation in which the process of `node` is about to die.
     pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
-        let Some(process) = world.process(node) else { return };
+        let Some(process) = world.hosts.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
         self.hit(Probe::ZoneDown, u64::from(is_last_of_zone(world, node)));
-        if let Some(error) = world.wal_error(node) {
-            let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
+        if let Some(error) = world.hosts.wal_error(node) {
+            let lies = matches!(world.faults.disk_failure(node), Some(DiskFailure::OneSync { .. }));
             self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
             self.hit(Probe::RotNoticed, u64::from(error.is_damage()));
         }
@@ -245,5 +245,5 @@ fn is_last_of_zone(world: &WorldView, node: NodeId) -> bool {
     let Some(own) = members.iter().find(|member| member.id == node) else { return false };
     let zone: Vec<_> = members.iter().filter(|member| member.zone == own.zone).collect();
     (2..members.len()).contains(&zone.len())
-        && zone.iter().all(|member| member.id == node || world.process(member.id).is_none())
+        && zone.iter().all(|member| member.id == node || world.hosts.process(member.id).is_none())
 }

@@ -53,7 +53,7 @@ impl Serving {
     /// Returns the facts about a request that is about to be served.
     pub fn new(world: &WorldView, envelope: &Envelope, request: &Request) -> Option<Serving> {
         let node = envelope.to;
-        let process = world.process(node)?;
+        let process = world.hosts.process(node)?;
         let replica = process.replica();
         let (asked, own) = (request.epoch(), replica.topology_epoch());
         let is_for_other_run = matches!(
@@ -67,7 +67,7 @@ impl Serving {
             | Request::Promise { .. }
             | Request::RaiseFloor { .. } => true,
             Request::Page { values, .. } => *values,
-            Request::Put { .. } => world.has_lost_vote(node),
+            Request::Put { .. } => world.hosts.has_lost_vote(node),
             _ => false,
         };
 
@@ -128,10 +128,10 @@ impl Serving {
             Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
             // A log that has failed stays at its epoch, although the node knows newer topologies.
             Refusal::Behind { epoch } => (
-                *epoch < asked && (*epoch == own || !world.is_readable(self.node)),
+                *epoch < asked && (*epoch == own || !world.hosts.is_readable(self.node)),
                 "a newer epoch",
             ),
-            Refusal::Recovering => (world.is_recovering(self.node), "lost data"),
+            Refusal::Recovering => (world.hosts.is_recovering(self.node), "lost data"),
             Refusal::Restarted => (self.is_for_other_run, "a restart"),
             // The check of the request has shown that its receiver is a replica.
             Refusal::NotReplica => (false, "a key of another node"),
@@ -149,7 +149,8 @@ impl Serving {
     /// Returns true if this is a put at or below both the `named` floor and one that the replica
     /// has.
     fn is_below(&self, world: &WorldView, named: Version) -> bool {
-        let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else {
+        let (Some((key, version)), Some(process)) = (&self.put, world.hosts.process(self.node))
+        else {
             return false;
         };
         let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
@@ -163,7 +164,7 @@ impl Serving {
         let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else {
             return None;
         };
-        let held = world.version_at(self.node, key).filter(|held| held > version);
+        let held = world.hosts.version_at(self.node, key).filter(|held| held > version);
         let subject = || format!("names the version that hides {version} of {}", shown(key));
         (*newer != held).then(|| {
             Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held))
@@ -178,7 +179,7 @@ impl Serving {
         };
         if !self.fills_cache
             || entry.lineage.is_some()
-            || world.store(self.node)?.cached(key) == entry.value
+            || world.hosts.store(self.node)?.cached(key) == entry.value
         {
             return None;
         }
@@ -196,7 +197,7 @@ impl Serving {
             Reply::Version { version, .. } => *version,
             _ => return None,
         };
-        let held = world.held_of(self.node, key);
+        let held = world.hosts.held_of(self.node, key);
         let (found, expected) = match held {
             Some((version, false)) => {
                 (format!("{version} only staged"), "it in the log".to_owned())
@@ -270,13 +271,16 @@ impl Watcher {
 
 /// Returns true if reads of a node may fail although its log works.
 fn fails_reads(world: &WorldView, node: NodeId) -> bool {
-    let is_injected =
-        matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
+    let is_injected = matches!(
+        world.faults.disk_failure(node),
+        Some(DiskFailure::OneRead { .. } | DiskFailure::Reads)
+    );
     // A full log can still be read. It keeps its first error, also if a read then finds a rotten
     // record.
-    match world.wal_error(node) {
+    match world.hosts.wal_error(node) {
         Some(error) => {
-            error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node))
+            error.code() == ErrorCode::DiskFull
+                && (is_injected || world.faults.has_rotten_record(node))
         }
         None => is_injected,
     }
@@ -284,7 +288,7 @@ fn fails_reads(world: &WorldView, node: NodeId) -> bool {
 
 fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {
     let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
-    let failure = world.wal_error(node).map(|error| error.code() == ErrorCode::DiskFull);
+    let failure = world.hosts.wal_error(node).map(|error| error.code() == ErrorCode::DiskFull);
     let found = failure.map_or("a sound log", describe);
     let named = describe(matches!(refusal, Refusal::ReadOnly));
     (found != named)

@@ -51,6 +51,7 @@ impl FloorHistory {
     /// Returns the history for a watcher that is turned on now.
     pub fn new(world: &WorldView) -> FloorHistory {
         let pieces = world
+            .hosts
             .processes()
             .flat_map(|(_, process)| process.replica().store().floors(&[TokenRange::ALL]));
         FloorHistory {
@@ -122,7 +123,7 @@ impl Watcher {
         let epoch = request.epoch();
         // A leader may act on its commit before it reports it. The report is checked too.
         let own = || {
-            Some(world.agent(sender)?.election().committed().record())
+            Some(world.hosts.agent(sender)?.election().committed().record())
                 .filter(|record| record.epoch == epoch)
         };
         let is_committed = match (self.moves.record(epoch).or_else(own), request) {
@@ -142,7 +143,7 @@ impl Watcher {
     ) -> Option<Objection> {
         let RequestId::Change { change, .. } = sent.request_id else { return None };
         // A leader that has removed itself may be gone before its last messages leave.
-        let term = world.agent(sent.from)?.election().hard_state().term;
+        let term = world.hosts.agent(sent.from)?.election().hard_state().term;
         if term != change.term {
             // A deposed leader may still announce a final ring.
             let is_final =
@@ -287,12 +288,12 @@ impl Watcher {
         }
 
         // An owner may have lost data since the leader has compared it.
-        let is_whole = |owner| !self.is_damaged(owner) && world.is_readable(owner);
+        let is_whole = |owner| !self.is_damaged(owner) && world.hosts.is_readable(owner);
         let intact =
             |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
-        let others = world.nodes().filter(|other| !self.written_off.contains(other));
+        let others = world.hosts.ids().filter(|other| !self.written_off.contains(other));
         others.filter_map(|other| intact(*other)).find_map(|other| {
             let covered = other
                 .store()
@@ -305,14 +306,14 @@ impl Watcher {
                     let found = format!(
                         "a copy of {} on {}, a former owner",
                         shown(&key),
-                        world.label(other.id())
+                        world.hosts.label(other.id())
                     );
                     return Some((Invariant::Kv7, found, "it handed over first".to_owned()));
                 }
-                let held = world.version_at(node, &key);
+                let held = world.hosts.version_at(node, &key);
                 // Without a tombstone, or a value that may have expired, the key is just as absent.
                 let is_lasting = || {
-                    let entry = world.entry_at(other.id(), &key).flatten();
+                    let entry = world.hosts.entry_at(other.id(), &key).flatten();
                     entry.is_some_and(|entry| entry.value.is_some() && entry.expires.is_none())
                 };
                 let lacks = match held {

@@ -187,7 +187,7 @@ fn covers(store: &Store, due: &RangeFloor) -> bool {
 impl StoredState {
     /// Returns the state of a running node; `None` if its log cannot be read.
     fn capture(world: &WorldView, node: NodeId) -> Option<StoredState> {
-        let replica = world.process(node)?.replica();
+        let replica = world.hosts.process(node)?.replica();
         let store = replica.store();
         let mut entries = BTreeMap::new();
         store.each_entry(&mut |key, entry| _ = entries.insert(key, entry)).ok()?;
@@ -240,7 +240,9 @@ impl StoredState {
 impl Watcher {
     /// Notes the state of a node that is about to die.
     pub fn note_stored_state(&mut self, world: &WorldView, node: NodeId, crash: Crash) {
-        let Some(replica) = world.process(node).map(|process| process.replica()) else { return };
+        let Some(replica) = world.hosts.process(node).map(|process| process.replica()) else {
+            return;
+        };
         let promises = self.promises.entry(node).or_default();
         promises.unanswered.clear();
         // A new topology may have discarded their ranges.
@@ -254,7 +256,8 @@ impl Watcher {
 
     /// Checks the state with which a process has started.
     pub fn check_recovered_state(&mut self, world: &WorldView, node: NodeId) {
-        let (Some(process), Some(promises)) = (world.process(node), self.promises.get_mut(&node))
+        let (Some(process), Some(promises)) =
+            (world.hosts.process(node), self.promises.get_mut(&node))
         else {
             return;
         };
@@ -268,7 +271,7 @@ impl Watcher {
         if let Some(before) = promises.whole.take()
             && let Some(after) = StoredState::capture(world, node)
         {
-            let difference = before.difference(&after, votes, world.nodes().len() == 1);
+            let difference = before.difference(&after, votes, world.hosts.ids().len() == 1);
             let expected = "its state from before the crash";
             found.extend(
                 difference.map(|it| {
@@ -284,7 +287,7 @@ impl Watcher {
 /// Compares a store with its log, and recounts its totals. A log that cannot be read is left to
 /// `check`.
 fn recount(world: &WorldView, node: NodeId) -> Vec<Violation> {
-    let sound = world.store(node).filter(|store| store.failure().is_none());
+    let sound = world.hosts.store(node).filter(|store| store.failure().is_none());
     let differences = sound.and_then(|store| store.verify().ok()).unwrap_or_default();
     differences.into_iter().map(|it| it.by(&[node])).collect()
 }

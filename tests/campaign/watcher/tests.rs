@@ -80,7 +80,7 @@ fn take_findings(watcher: &mut Watcher, world: &WorldView) -> Vec<String> {
     watcher
         .findings
         .drain(..)
-        .map(|finding| finding.with_labels(|node| world.label(node)).to_string())
+        .map(|finding| finding.with_labels(|node| world.hosts.label(node)).to_string())
         .collect()
 }
 
@@ -111,7 +111,7 @@ fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
 
 /// Makes a node lose all its keys, without a fault that the watcher knows of.
 fn discard_all(cluster: &Cluster, node: NodeId) {
-    let store = cluster.world_view().store(node).unwrap();
+    let store = cluster.world_view().hosts.store(node).unwrap();
     store.discard(store.epoch(), &[TokenRange::ALL]).unwrap();
 }
 
@@ -139,7 +139,7 @@ fn check_reports_what_only_the_watcher_finds() {
 
         // Only a restart shows the loss, and the next put leaves no trace of it in the state.
         discard_all(&cluster, A);
-        cluster.world_view().store(A).unwrap().sync().unwrap();
+        cluster.world_view().hosts.store(A).unwrap().sync().unwrap();
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
         cluster.put(b"a", b"2", &all).unwrap();
@@ -258,14 +258,17 @@ fn drop_of_ballot_requires_covering_floors() {
         watcher.check_dropped(&cluster.world_view(), copy, |_| None).is_some()
     };
     assert!(is_reported(&key.ballot()), "the owners lack it");
-    for node in cluster.world_view().nodes() {
+
+    for node in cluster.world_view().hosts.ids() {
         cluster
             .world_view()
+            .hosts
             .store(*node)
             .unwrap()
             .raise_floor(epoch, &[TokenRange::ALL], version)
             .unwrap();
     }
+
     assert!(!is_reported(&key.ballot()), "the owners have purged it");
     assert!(is_reported(&key), "a floor excuses no value that nobody has deleted");
 }
@@ -318,6 +321,7 @@ fn detects_incomplete_copy_stage() {
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Copying)) {
         assert!(cluster.step());
     }
+
     // As if it were over, for a watcher who has seen nothing of it.
     let mut record = cluster.world_view().topology.record().clone();
     record.epoch = record.epoch.next();
@@ -326,6 +330,7 @@ fn detects_incomplete_copy_stage() {
         watcher.on_committed(world, A, &Topology::new(record))
     });
     let mut found = caught(&cluster);
+
     found.dedup();
     assert_eq!(
         found,
@@ -339,11 +344,13 @@ fn crashed_joiner_copies_count_if_durable() {
     let disk = Arc::new(MemoryDisk::new());
     let mut cluster = cluster_on(Backing::Disk(disk.clone()));
     cluster.start_add_node("d", 1.0).unwrap();
+
     let mut to_copy = Vec::new();
     while cluster.inspect().ring_change().is_none_or(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         to_copy.clone_from(&watcher_of(&cluster).unwrap().to_copy);
         assert!(cluster.step());
     }
+
     let topology = Arc::clone(cluster.world_view().topology);
     let again = |cluster: &mut Cluster| {
         with_watcher(cluster, |watcher, world| {
@@ -351,8 +358,10 @@ fn crashed_joiner_copies_count_if_durable() {
             watcher.on_stage(world, &topology).len()
         })
     };
+
     cluster.power_loss("d").unwrap();
     assert_eq!((again(&mut cluster), caught(&cluster).len()), (0, 0));
+
     disk.remove_dir_all("d").unwrap();
     assert!(again(&mut cluster) > 0);
 }
@@ -369,15 +378,18 @@ fn detects_invalid_topology_sequence() {
     with_watcher(&mut cluster, |watcher, world| {
         watcher.on_committed(world, A, &Topology::new(record.clone()))
     });
+
     assert_eq!(
         caught(&cluster),
         ["ELECT-1", "ELECT-1", "MOVE-4"],
         "no voter has accepted the second"
     );
+
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster
         .world_view()
+        .hosts
         .process(B)
         .unwrap()
         .replica()
@@ -397,7 +409,7 @@ fn detects_acknowledged_write_without_copies() {
     let id = cluster.start_put(b"7", b"again", &RequestOptions::default()).unwrap();
     while cluster.take_answer(id).is_none() {
         cluster.step();
-        for node in cluster.world_view().nodes() {
+        for node in cluster.world_view().hosts.ids() {
             discard_all(&cluster, *node);
         }
     }
@@ -413,7 +425,7 @@ fn detects_drop_before_transfer() {
     };
     with_watcher(&mut cluster, |watcher, world| watcher.before_request(world, A, &discard));
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
-    let replica = cluster.world_view().process(B).unwrap().replica();
+    let replica = cluster.world_view().hosts.process(B).unwrap().replica();
     replica.store().discard(cluster.world_view().topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
     with_watcher(&mut cluster, |watcher, world| watcher.before_request(world, A, &discard));
@@ -434,8 +446,10 @@ fn detects_version_regression() {
     let incoming =
         with_watcher(&mut cluster, |watcher, world| watcher.before_merge(world, &envelope));
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
+
     cluster
         .world_view()
+        .hosts
         .process(node)
         .unwrap()
         .replica()
@@ -454,10 +468,11 @@ fn early_tombstone_purge_is_not_violation() {
     let mut cluster = cluster();
     let id = cluster.start_delete(b"3", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
+
     // Every replica has it, and a floor above it, when the coordinator hears of the second.
     while cluster.world_view().acks.newest(&key).is_some_and(|write| !write.is_tombstone) {
-        for node in cluster.world_view().nodes() {
-            let store = cluster.world_view().store(*node).unwrap();
+        for node in cluster.world_view().hosts.ids() {
+            let store = cluster.world_view().hosts.store(*node).unwrap();
             let held = store.version(store.epoch(), &key).unwrap().found;
             if store.peek(&key).unwrap().is_some_and(|entry| entry.value.is_none()) {
                 store.raise_floor(store.epoch(), &[TokenRange::ALL], held.unwrap()).unwrap();
@@ -466,6 +481,7 @@ fn early_tombstone_purge_is_not_violation() {
         }
         assert!(cluster.step());
     }
+
     assert!(cluster.take_answer(id).is_some());
     assert_eq!(caught(&cluster), Vec::<&str>::new());
 }
@@ -478,29 +494,39 @@ fn election_waits_for_incoming_voters() {
         Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory)
             .unwrap();
     cluster.watch(true);
+
     while cluster.world_view().ready_leader().is_none() {
         assert!(cluster.step());
     }
+
     let leader = cluster.world_view().ready_leader().unwrap();
-    let label = cluster.world_view().label(leader);
+    let label = cluster.world_view().hosts.label(leader);
     cluster.start_remove_node(&label, false).unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
-    let others =
-        cluster.world_view().nodes().copied().filter(|node| *node != leader).collect::<Vec<_>>();
+
+    let others = cluster
+        .world_view()
+        .hosts
+        .ids()
+        .copied()
+        .filter(|node| *node != leader)
+        .collect::<Vec<_>>();
     for node in &others[..2] {
-        cluster.kill(&cluster.world_view().label(*node)).unwrap();
+        cluster.kill(&cluster.world_view().hosts.label(*node)).unwrap();
     }
     cluster.advance(ELECTION_BOUND * 3);
+
     let world = cluster.world_view();
     let voters = &world.topology.record().voters;
     assert!(
-        2 * voters.iter().filter(|voter| !world.is_down(**voter)).count() > voters.len(),
+        2 * voters.iter().filter(|voter| !world.hosts.is_down(**voter)).count() > voters.len(),
         "three of five are up"
     );
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.restart(&cluster.world_view().label(others[0])).unwrap();
+
+    cluster.restart(&cluster.world_view().hosts.label(others[0])).unwrap();
     cluster.advance(ELECTION_BOUND * 3);
     assert!(cluster.world_view().ready_leader().is_some());
     assert!(cluster.inspect().ring_change().is_none());
@@ -517,19 +543,23 @@ fn restart_check_skips_purged_keys() {
     cluster.delete(b"a", &all).unwrap();
     cluster.repair().unwrap();
     cluster.advance(Duration::from_secs(5));
+
     let key = |name: &[u8]| Key::new(name).unwrap();
     let deleted = cluster.world_view().acks.newest(&key(b"a")).unwrap().version;
     assert!(
         cluster
             .world_view()
+            .hosts
             .process(A)
             .unwrap()
             .replica()
             .knows_deleted(&key(b"a"), deleted)
             .is_some()
     );
+
     with_watcher(&mut cluster, |watcher, world| watcher.on_restart(world, A, false));
     assert_eq!(caught(&cluster), [""; 0]);
+
     cluster.put(b"b", b"1", &all).unwrap();
     discard_all(&cluster, A);
     with_watcher(&mut cluster, |watcher, world| watcher.on_restart(world, A, false));
@@ -541,6 +571,7 @@ fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
     cluster
         .world_view()
+        .hosts
         .process(A)
         .unwrap()
         .replica()
@@ -606,7 +637,7 @@ fn write_excuses_divergence_of_its_own_key_only() {
     let key = Key::new(b"7").unwrap();
     let diverge = |cluster: &Cluster| {
         let world = cluster.world_view();
-        let store = world.store(world.topology.replicas(key.token()).as_slice()[0]).unwrap();
+        let store = world.hosts.store(world.topology.replicas(key.token()).as_slice()[0]).unwrap();
         let version =
             Version { time: world.now + Duration::from_micros(1), coordinator: A, counter: 0 };
         store.absorb(store.epoch(), &key, &Entry::new(None, version, None)).unwrap();

@@ -120,13 +120,13 @@ impl Expected {
 
 /// Returns what the reply of `node` must say; `None` if that is not checked.
 fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expected> {
-    let held = |key: &Key| world.version_at(node, key);
+    let held = |key: &Key| world.hosts.version_at(node, key);
     let (invariant, reply) = match request {
         Request::Promise { version, .. } => return Some(Expected::Promise(*version)),
         Request::Page { ranges, after, .. } => {
             let limit = world.test_options.limits.page_keys.saturating_add(1);
             return Some(Expected::Page(
-                world.store(node)?.versions(ranges, after.as_ref(), limit).0,
+                world.hosts.store(node)?.versions(ranges, after.as_ref(), limit).0,
             ));
         }
         Request::Entries { keys, .. } => {
@@ -141,7 +141,7 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
         Request::Drop { deleted, .. } => {
             let mut dropped = 0;
             for (key, floor) in deleted {
-                let entry = world.entry_at(node, key)?;
+                let entry = world.hosts.entry_at(node, key)?;
                 // An intent would bring the key back too, even beside no value.
                 let has_value = |entry: &Entry| entry.value.is_some() || entry.intent().is_some();
                 dropped += u64::from(
@@ -151,7 +151,7 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
             (Invariant::Stat1, Reply::Dropped { dropped })
         }
         Request::Digest { groups, .. } => {
-            let store = world.store(node)?;
+            let store = world.hosts.store(node)?;
             let counts =
                 groups.iter().map(|ranges| store.versions(ranges, None, usize::MAX).0.len() as u64);
             return Some(Expected::Reply(Invariant::Rep2, describe_groups(counts)));
@@ -162,13 +162,13 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
 }
 
 fn missing(world: &WorldView, node: NodeId, versions: &[(Key, Version)]) -> Option<Reply> {
-    let replica = world.sound_replica(node)?;
+    let replica = world.hosts.sound_replica(node)?;
     let mut keys = Vec::new();
     let mut deleted = Vec::new();
     for (key, version) in versions {
         if let Some(floor) = replica.knows_deleted(key, *version) {
             deleted.push((key.clone(), floor));
-        } else if world.version_at(node, key) < Some(*version) {
+        } else if world.hosts.version_at(node, key) < Some(*version) {
             keys.push(key.clone());
         }
     }
@@ -176,7 +176,7 @@ fn missing(world: &WorldView, node: NodeId, versions: &[(Key, Version)]) -> Opti
 }
 
 fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option<Reply> {
-    let replica = world.sound_replica(node)?;
+    let replica = world.hosts.sound_replica(node)?;
     let mut arrived = 0;
     let mut bytes = 0;
     let mut fresh = 0;
@@ -188,7 +188,7 @@ fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option
         let size = (key.bytes().len() + value.len()) as u64;
         arrived += 1;
         bytes += size;
-        if world.version_at(node, key).is_none() {
+        if world.hosts.version_at(node, key).is_none() {
             fresh += 1;
             fresh_bytes += size;
         }

@@ -48,7 +48,7 @@ impl Watcher {
             };
             // It is in the log, or a newer version has come since; or a floor has replaced its
             // tombstone.
-            world.held_of(*node, key) >= Some((version, true))
+            world.hosts.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
                 // It has expired since, and the tombstone of the same version is not in the log
                 // yet.
@@ -85,7 +85,7 @@ impl Watcher {
             return;
         };
         let Some(process) =
-            world.process(envelope.to).filter(|it| !it.is_late(envelope.request_id))
+            world.hosts.process(envelope.to).filter(|it| !it.is_late(envelope.request_id))
         else {
             return;
         };
@@ -117,9 +117,10 @@ impl Watcher {
                     .iter()
                     .find(|floor| floor.range.contains(key.token()))
                     .map(|floor| floor.floor);
-                let before = world.version_at(envelope.to, key);
-                let may_drop =
-                    floor.is_some() && before <= floor && world.is_new_owner(envelope.to, key);
+                let before = world.hosts.version_at(envelope.to, key);
+                let may_drop = floor.is_some()
+                    && before <= floor
+                    && world.hosts.is_new_owner(envelope.to, key);
                 IncomingVersion {
                     key: key.clone(),
                     version: entry.version,
@@ -151,8 +152,8 @@ impl Watcher {
         versions: Vec<IncomingVersion>,
     ) {
         for IncomingVersion { key, version, epoch, is_put, before, may_drop } in versions {
-            let Some(process) = world.process(node) else { return };
-            let after = world.version_at(node, &key);
+            let Some(process) = world.hosts.process(node) else { return };
+            let after = world.hosts.version_at(node, &key);
             let confirmations = self.confirmed.entry(node).or_default();
             let due = if may_drop { None } else { before };
             self.findings.extend(
@@ -185,8 +186,10 @@ impl Watcher {
             self.findings
                 .push(Violation::new(Invariant::Kv10, subject, "two writes", "one").by(&[node]));
         }
-        let held =
-            world.version_at(node, key).filter(|held| !is_from_future(*held, world.now_at(node)));
+        let held = world
+            .hosts
+            .version_at(node, key)
+            .filter(|held| !is_from_future(*held, world.now_at(node)));
         self.findings.extend(self.versions.on_new_version(node, version, held));
     }
 
@@ -196,8 +199,8 @@ impl Watcher {
         // A put that the network has duplicated may take effect after all, so the cluster does not
         // count it as failed.
         if world.has_failed(version) {
-            let holds = |node: &NodeId| world.version_at(*node, &answer.key) == Some(version);
-            let holders: Vec<NodeId> = world.nodes().copied().filter(holds).collect();
+            let holds = |node: &NodeId| world.hosts.version_at(*node, &answer.key) == Some(version);
+            let holders: Vec<NodeId> = world.hosts.ids().copied().filter(holds).collect();
             self.findings.extend(VersionChecker::on_failed(node, version, &holders));
         }
     }
@@ -220,5 +223,5 @@ pub(super) fn replica_at_epoch<'a>(
     node: NodeId,
     epoch: Epoch,
 ) -> Option<&'a Replica> {
-    world.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
+    world.hosts.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
 }

@@ -59,7 +59,7 @@ impl ElectionHistory {
     /// Returns the history for a watcher that is turned on now.
     pub fn new(world: &WorldView) -> ElectionHistory {
         let mut history = ElectionHistory::default();
-        for (node, agent) in world.agents() {
+        for (node, agent) in world.hosts.agents() {
             if let Some(accepted) = &agent.election().hard_state().accepted {
                 history.acceptances.entry(accepted.position()).or_default().insert(node);
             }
@@ -82,7 +82,7 @@ impl ElectionHistory {
     pub fn on_receiving(&mut self, world: &WorldView, node: NodeId, message: &ElectionMessage) {
         match *message {
             ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. }
-                if term >= world.term_of(node) =>
+                if term >= world.hosts.term_of(node) =>
             {
                 self.heard_leader.insert(node, (term, world.now));
             }
@@ -101,7 +101,7 @@ impl ElectionHistory {
         prospective: u64,
         newest: TopologyOrder,
     ) -> Option<Mismatch> {
-        let process = world.process(voter)?;
+        let process = world.hosts.process(voter)?;
         let election = process.agent().election();
         let state = election.hard_state();
         if prospective <= state.term {
@@ -134,7 +134,7 @@ impl Watcher {
         message: &ElectionMessage,
     ) -> Option<Violation> {
         let Envelope { from, to, .. } = *sent;
-        let election = world.agent(from)?.election();
+        let election = world.hosts.agent(from)?.election();
         let history = &mut self.election_history;
         let wrong = |invariant: Invariant, (found, expected): Mismatch| {
             Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected)

@@ -48,6 +48,7 @@ fn forced_removal_completes_despite_restart() {
     cluster.start_remove_node(&alone, true).unwrap();
     cluster.restart(&alone).unwrap();
     cluster.advance(Duration::from_secs(20));
+
     assert_eq!(cluster.members().len(), 3);
     assert_sound(&mut cluster);
 }
@@ -57,7 +58,12 @@ fn appoint_without(cluster: &mut Cluster, node: &str) {
     let mut job = cluster
         .start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true })
         .unwrap();
-    while cluster.world_view().agents().all(|(_, agent)| agent.election().appointment().is_none()) {
+    while cluster
+        .world_view()
+        .hosts
+        .agents()
+        .all(|(_, agent)| agent.election().appointment().is_none())
+    {
         assert!(cluster.step());
         assert!(job.poll(cluster).is_pending());
     }
@@ -160,7 +166,7 @@ fn appointment_is_above_all_that_the_dead_have_done() {
     cluster.restart("node2").unwrap();
     let (newest, own) = (
         cluster.world_view().topology.epoch(),
-        cluster.world_view().topology_at(NodeId(2)).unwrap(),
+        cluster.world_view().hosts.topology_at(NodeId(2)).unwrap(),
     );
     assert!(own.epoch().next() < newest, "node2 has missed topologies");
 
@@ -197,7 +203,7 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     let mut cluster = cluster_of(2, with_replicas(3, 5));
     fill(&mut cluster, 10);
     cluster.start_add_node("node3", 1.0).unwrap();
-    while cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_none() {
+    while cluster.world_view().hosts.topology_at(NodeId(2)).unwrap().stage().is_none() {
         cluster.step();
     }
     cluster.advance(Duration::from_millis(2));
@@ -205,7 +211,7 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     cluster.advance(SILENCE_TIMEOUT * 2);
     cluster.kill("node1").unwrap();
     cluster.restart("node2").unwrap();
-    assert!(cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_some());
+    assert!(cluster.world_view().hosts.topology_at(NodeId(2)).unwrap().stage().is_some());
     assert!(cluster.inspect().ring_change().is_none());
 
     cluster.remove_node("node1", true).unwrap();
@@ -281,7 +287,7 @@ fn appointed_leader_may_have_a_lower_term() {
     fill(&mut cluster, 20);
     cluster.inject(kill_at("node1", KillStage::Retiring, false)).unwrap();
     cluster.add_node("new", 1.0).unwrap_err();
-    assert!(cluster.world_view().agents().all(|(_, agent)| agent.election().term() == 0));
+    assert!(cluster.world_view().hosts.agents().all(|(_, agent)| agent.election().term() == 0));
     assert_way_out(cluster, &["node1"], &["new"]);
 }
 
@@ -328,6 +334,7 @@ fn dead_nodes_are_removed_together() {
         fill(&mut cluster, 80);
         let labels = killed(&mut cluster, dead);
         let left = cluster.inspect().count();
+
         let report = cluster.remove_nodes(&labels, true).unwrap();
         assert_eq!(report.nodes, labels);
         assert_eq!(
@@ -337,6 +344,7 @@ fn dead_nodes_are_removed_together() {
         );
         assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
+
         let start = format!("the newest version of {} keys (", 80 - left);
         let end = format!(") was lost with {}", list(&labels));
         assert_eq!(
@@ -344,9 +352,11 @@ fn dead_nodes_are_removed_together() {
             left < 80,
             "{report:?}"
         );
+
         assert_eq!(cluster.inspect().count(), left);
         assert_eq!(cluster.inspect().nodes().len(), nodes as usize - dead.len());
         assert_sound(&mut cluster);
+
         // It takes writes again, at the level that too many dead nodes refused.
         fill(&mut cluster, 80);
         assert_filled(&mut cluster, 80);
@@ -389,6 +399,7 @@ fn batch_removal_rejects_invalid_node_sets() {
     let mut labels = killed(&mut cluster, &[1, 2]);
     let code = |result: Result<_, Error>| result.map(|_: RingChangeReport| ()).unwrap_err().code();
     assert_eq!(code(cluster.remove_nodes(&labels, false)), "KV-E136");
+
     labels.push("node3".to_owned());
     let error = cluster.remove_nodes(&labels, true).unwrap_err();
     assert!(error.to_string().contains("node3 is up"), "{error}");
@@ -401,13 +412,16 @@ fn batch_removal_rejects_invalid_node_sets() {
             .contains("node3 is up")
     );
     assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
+
     labels.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
     cluster.kill("node4").unwrap();
     assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
     assert_eq!(cluster.inspect().plan_remove_nodes(&labels).unwrap_err().code(), "KV-E136");
+
     cluster.restart("node3").unwrap();
     assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
+
     // The same name twice is one node.
     let report = cluster.remove_nodes(&["node4", "node2", "node1", "node2"], true).unwrap();
     assert_eq!(report.nodes, ["node1", "node2", "node4"]);
@@ -423,6 +437,7 @@ fn plan_matches_forced_removal() {
     let plan = cluster.inspect().plan_remove_nodes(&labels).unwrap();
     assert!(plan.is_forced);
     assert!(!plan.joins);
+
     let report = cluster.remove_nodes(&labels, true).unwrap();
     let figures = |report: &RingChangeReport| {
         (
@@ -434,6 +449,7 @@ fn plan_matches_forced_removal() {
             report.fair_share.to_bits(),
         )
     };
+
     assert_eq!(figures(&plan.change), figures(&report));
     assert_eq!(plan.members.iter().filter(|member| member.status.name() == "leaving").count(), 2);
     assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9);
@@ -450,6 +466,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         let mut cluster = cluster_of(nodes as u32, with_replicas(of as u8, seed));
         let mut down: Vec<u64> = Vec::new();
         let mut puts: Vec<(String, u64, Vec<_>)> = Vec::new();
+
         for step in 0..60 {
             let node = 1 + rng.below(nodes);
             let label = format!("node{node}");
@@ -474,10 +491,12 @@ fn forced_removal_keeps_survivors_newest_versions() {
                 }
             }
         }
+
         cluster.advance(Duration::SECOND);
         if down.is_empty() {
             continue;
         }
+
         down.sort_unstable();
         let labels: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
         let held = cluster.inspect().keys(None).unwrap();
@@ -486,6 +505,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(&node.to_string())));
         let newest: BTreeMap<String, u64> =
             puts.into_iter().map(|(key, step, _)| (key, step)).collect();
+
         let report = cluster
             .remove_nodes(&labels, true)
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
@@ -509,6 +529,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
 #[test]
 fn rejected_removal_keeps_voters() {
     type Breaking = fn(&mut Cluster);
+
     let cases: [(Breaking, &[&str]); 5] = [
         // Two other voters are down too, and may return.
         (|_| (), &["node1"]),
@@ -538,14 +559,17 @@ fn rejected_removal_keeps_voters() {
             &["node1", "node2", "node3"],
         ),
     ];
+
     for (number, (break_more, gone)) in cases.into_iter().enumerate() {
         let mut cluster = cluster_of(5, small(1));
         fill(&mut cluster, 20);
         killed(&mut cluster, &[1, 2, 3]);
         break_more(&mut cluster);
+
         let refused = cluster.remove_nodes(gone, true).unwrap_err();
         assert_eq!(refused.code(), "KV-E136", "case {number}: {refused}");
         assert_eq!(cluster.inspect().leader().voters.len(), 5, "case {number}");
+
         cluster.heal(HealScope::All);
         for node in cluster.inspect().nodes().into_iter().filter(|node| node.state != NodeState::Up)
         {
@@ -589,13 +613,15 @@ fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::SECOND);
     }
+
     cluster.kill("node2").unwrap();
     cluster.rig().damage_disk("node1", DiskCorruption::Backup).unwrap();
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(10));
+
     assert_eq!(cluster.inspect().leader().known_to, ["node1", "node2"]);
-    assert!(cluster.world_view().term_of(NodeId(1)) > 4);
+    assert!(cluster.world_view().hosts.term_of(NodeId(1)) > 4);
 }
 
 /// The new node has the id of one that has left, and none of its duties.
@@ -609,6 +635,6 @@ fn only_node_may_forget_a_former_member() {
     cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
-    assert!(cluster.world_view().nodes().eq(&[NodeId(1), NodeId(2)]));
+    assert!(cluster.world_view().hosts.ids().eq(&[NodeId(1), NodeId(2)]));
     assert_sound(&mut cluster);
 }

@@ -71,8 +71,10 @@ impl Load {
 /// the records of the clocks.
 fn stored(cluster: &Cluster, key: &[u8]) -> Vec<(Option<Version>, Version)> {
     let (world, key) = (cluster.world_view(), Key::new(key).unwrap());
-    let at_node = |&node| Some((world.version_at(node, &key), world.store(node)?.key_ballot(&key)));
-    world.nodes().filter_map(at_node).collect()
+    let at_node = |&node| {
+        Some((world.hosts.version_at(node, &key), world.hosts.store(node)?.key_ballot(&key)))
+    };
+    world.hosts.ids().filter_map(at_node).collect()
 }
 
 pub(super) fn set_latency(cluster: &mut Cluster, ms: f64) {
@@ -179,6 +181,7 @@ fn rival_updaters_starve_no_reader() {
     let start = |cluster: &mut Cluster, client: usize| {
         cluster.start(increment(&format!("node{}", 1 + client % 5)))
     };
+
     let mut pending: Vec<_> = (0..10).map(|client| start(&mut cluster, client).unwrap()).collect();
     let mut gets = Vec::new();
     for tick in 0..3_000 {
@@ -192,6 +195,7 @@ fn rival_updaters_starve_no_reader() {
             }
         }
     }
+
     assert!(gets.into_iter().all(|id| cluster.take_answer(id).unwrap().is_ok()));
 }
 

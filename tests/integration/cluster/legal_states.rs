@@ -54,11 +54,11 @@ fn via(node: &str, level: Level) -> RequestOptions {
 }
 
 fn version_on(world: &WorldView, node: u32) -> Option<Version> {
-    world.version_at(NodeId(node), &Key::new(KEY).unwrap())
+    world.hosts.version_at(NodeId(node), &Key::new(KEY).unwrap())
 }
 
 fn stage_on(world: &WorldView, node: u32) -> Option<Stage> {
-    world.topology_at(NodeId(node))?.stage()
+    world.hosts.topology_at(NodeId(node))?.stage()
 }
 
 fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Duration) {
@@ -86,7 +86,7 @@ fn replicas_purge_in_their_own_time() {
 
     // A node does this by itself if a clock was set back, each at its own deadline.
     let world = cluster.world_view();
-    world.store(NodeId(2)).unwrap().expire_value(&Key::new(KEY).unwrap(), version).unwrap();
+    world.hosts.store(NodeId(2)).unwrap().expire_value(&Key::new(KEY).unwrap(), version).unwrap();
     assert_eq!([1, 2].map(|node| version_on(&world, node)), [Some(version), None]);
     assert_eq!(cluster.check().violations, []);
 }
@@ -244,7 +244,8 @@ fn copy_on_a_joiner_counts() {
 fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
     let world = cluster.world_view();
     let replicas = world.topology.replicas(Key::new(KEY).unwrap().token());
-    let mut quorum: Vec<_> = replicas.as_slice().iter().map(|node| world.label(*node)).collect();
+    let mut quorum: Vec<_> =
+        replicas.as_slice().iter().map(|node| world.hosts.label(*node)).collect();
     let survivor = quorum.pop().unwrap();
 
     cluster.partition(&[quorum.clone(), vec![survivor.clone()]], false).unwrap();
@@ -329,7 +330,8 @@ fn removed_node_is_not_started_again() {
 #[test]
 fn bit_rot_spares_last_accepted_topology() {
     let accepted = |cluster: &Cluster| {
-        let hard_state = cluster.world_view().agent(NodeId(1)).unwrap().election().hard_state();
+        let hard_state =
+            cluster.world_view().hosts.agent(NodeId(1)).unwrap().election().hard_state();
         hard_state.accepted.as_ref().map(|accepted| accepted.topology.epoch())
     };
     for seed in 1..=40 {
@@ -342,7 +344,7 @@ fn bit_rot_spares_last_accepted_topology() {
         cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
         assert!(
-            !cluster.world_view().has_unnoticed_loss() || accepted(&cluster) == before,
+            !cluster.world_view().hosts.has_unnoticed_loss() || accepted(&cluster) == before,
             "seed {seed}"
         );
     }

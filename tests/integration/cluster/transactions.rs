@@ -79,6 +79,7 @@ fn sum_is_right_in_every_read() {
     let mut cluster = cluster_of(5, small(1));
     open_accounts(&mut cluster);
     let mut rng = Rng::from_seed(1);
+
     let mut pending: Vec<_> = (0..4).map(|_| cluster.start(read_all()).unwrap()).collect();
     let (mut transfers, mut is_down) = (0, false);
     while transfers < 100 {
@@ -309,6 +310,7 @@ fn sweep_takes_few_keys_at_a_time() {
         cluster.step();
         let tasks = cluster
             .world_view()
+            .hosts
             .processes()
             .map(|(_, it)| it.node.tasks().filter(|task| !task.is_answered()).count())
             .max();

@@ -143,6 +143,7 @@ fn new_primaries_match_naive_count() {
 fn grouped_counts_match_count_by_key() {
     let labels = ["a", "b", "c", "d", "e", "f"];
     let keys = keys(2_000);
+
     for (old, new, replicas) in
         [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)]
     {

@@ -67,7 +67,7 @@ impl AdminJob {
         // A restart stays possible on full disks, because only a restart makes a stopped WAL accept
         // writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
-            cluster.world.check_room()?;
+            cluster.world.hosts.check_room()?;
             check_none_given_up(&cluster.world, &command)?;
         }
 
@@ -86,7 +86,7 @@ impl AdminJob {
         match command {
             AdminCommand::AddNode { label, weight, zone, via } => {
                 if let Some(via) = via {
-                    job.contact = Some(cluster.world.find_coordinator(&via)?);
+                    job.contact = Some(cluster.world.hosts.find_coordinator(&via)?);
                 }
                 let member =
                     joiner(&cluster.world, &cluster.changes, &label, weight, zone.as_ref())?;
@@ -106,7 +106,7 @@ impl AdminJob {
             AdminCommand::Restart { label } => {
                 check_restart(&cluster.world, &label)?;
                 let (id, report) = cluster.restart_process(&label)?;
-                if cluster.world.nodes.len() == 1 {
+                if cluster.world.hosts.len() == 1 {
                     follow_only_node(cluster, id)?;
                 }
                 job.restarted = Some((id, report));
@@ -116,13 +116,13 @@ impl AdminJob {
             }
             AdminCommand::Repair => {
                 check_ready(&cluster.world, &cluster.changes)?;
-                if cluster.world.nodes.is_empty() {
+                if cluster.world.hosts.is_empty() {
                     return Err(Error::NoNodes);
                 }
             }
             AdminCommand::ClearData => {
                 check_ready(&cluster.world, &cluster.changes)?;
-                if cluster.world.nodes.is_empty() {
+                if cluster.world.hosts.is_empty() {
                     // An empty cluster has no data to delete, and no leader to ask.
                     job.result = Some(Ok(AdminResult::Cleared(0)));
                     job.state = AdminState::Running;
@@ -151,7 +151,7 @@ impl AdminJob {
     pub fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
         if let Err(error) = ready!(self.poll_running(cluster)) {
             let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
-            let has_begun = is_forced && !cluster.world.given_up().is_empty();
+            let has_begun = is_forced && !cluster.world.hosts.given_up().is_empty();
             return Poll::Ready(Err(if has_begun { error.after_giving_up() } else { error }));
         }
 
@@ -187,7 +187,7 @@ impl AdminJob {
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
         if let AdminState::Stuck(gone) = &self.state {
             ready!(poll_unstuck(cluster, gone, &mut self.timer))?;
-            let nodes = cluster.world.labels_of(gone);
+            let nodes = cluster.world.hosts.labels_of(gone);
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
 
@@ -261,12 +261,12 @@ impl AdminJob {
 /// one that serves.
 fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
     if let Some(named) = named
-        && world.nodes.contains_key(&named)
+        && world.hosts.contains(named)
     {
         return Some(named);
     }
 
-    let serving = world.ids_where(|_, host| host.is_serving());
+    let serving = world.hosts.ids_where(|_, host| host.is_serving());
     serving.into_iter().find(|node| !world.is_known_to_hang(*node))
 }
 

@@ -54,7 +54,7 @@ pub(in crate::cluster) fn poll_settled(
                 format!(
                     "{} is serving, but its recovery waits for a ring change that is stuck because \
                      {cause}",
-                    world.label(id)
+                    world.hosts.label(id)
                 )
             }));
         }
@@ -69,7 +69,7 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
     if changes.progress(world).is_some() {
         return true;
     }
-    if world.processes().all(|(id, _)| world.is_settled(id)) {
+    if world.hosts.processes().all(|(id, _)| world.is_settled(id)) {
         return false;
     }
 
@@ -82,7 +82,7 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
 /// Returns true if gossip has brought the node's own report to the leader, and the node has the
 /// current topology.
 fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
-    let Some(agent) = world.agent(id) else { return false };
+    let Some(agent) = world.hosts.agent(id) else { return false };
     let own = agent.membership().self_report(id);
     own == leader.membership().self_report(id) && own.epoch == world.topology.epoch()
 }
@@ -94,7 +94,7 @@ pub(in crate::cluster) fn task_note(
     outcome: &ChangeOutcome,
 ) -> Option<String> {
     let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
-    let label = world.label(id);
+    let label = world.hosts.label(id);
     let is_restore = matches!(task, LeaderTask::Restore(_));
     let limited = limitation(world, id);
 
@@ -125,7 +125,7 @@ pub(in crate::cluster) fn task_note(
             }
         }
         ChangeOutcome::Aborted { silent } => {
-            let other = world.label(silent);
+            let other = world.hosts.label(silent);
             if is_restore {
                 format!("{label} {limited} until {other} responds, because {NOBODY_KNOWS}")
             } else {
@@ -140,20 +140,22 @@ pub(in crate::cluster) fn task_note(
 
 /// Describes a node that no leader has been able to help yet.
 fn waiting_note(world: &World, id: NodeId) -> String {
-    let label = world.label(id);
-    if world.is_down(id) {
+    let label = world.hosts.label(id);
+    if world.hosts.is_down(id) {
         return format!("{label} has gone down again");
     }
-    if !world.is_recovering(id) {
+    if !world.hosts.is_recovering(id) {
         return format!("{label} is serving, but no leader has heard from it yet");
     }
 
     let limited = limitation(world, id);
     let awaited = match world.leader_agent() {
-        Some(leader) if is_heard_by(world, leader, id) => world.labels_of(&leader.awaited_by(id)),
+        Some(leader) if is_heard_by(world, leader, id) => {
+            world.hosts.labels_of(&leader.awaited_by(id))
+        }
         _ => Vec::new(),
     };
-    let voters = world.labels_of(&world.missing_voters());
+    let voters = world.hosts.labels_of(&world.missing_voters());
     let (nodes, why) = if !awaited.is_empty() {
         (awaited, NOBODY_KNOWS)
     } else if !voters.is_empty() {
@@ -168,7 +170,7 @@ fn waiting_note(world: &World, id: NodeId) -> String {
 
 /// Says what a recovering node does not do.
 fn limitation(world: &World, id: NodeId) -> &'static str {
-    if world.has_lost_vote(id) {
+    if world.hosts.has_lost_vote(id) {
         "has lost data and serves no requests"
     } else {
         "may have lost data and accepts only writes"

@@ -45,6 +45,7 @@ fn random_overlapping_jobs_all_end() {
         let mut cluster = cluster(4, seed);
         let mut rng = RngStreams::new(seed).stream("jobs");
         let mut jobs = Vec::new();
+
         for _ in 0..80 {
             let node = format!("node{}", 1 + rng.below(6));
             let command = match rng.below(7) {
@@ -63,6 +64,7 @@ fn random_overlapping_jobs_all_end() {
             jobs.retain_mut(|job| job.poll(&mut cluster).is_pending());
             cluster.advance(Duration::from_micros(rng.below(3) * rng.below(100_000)));
         }
+
         finish(&mut cluster, jobs);
     }
 }

@@ -19,11 +19,11 @@ pub(in crate::cluster) fn joiner(
     weight: f64,
     zone: Option<&Zone>,
 ) -> Result<Member, Error> {
-    let member =
-        node::joiner(&world.topology, label, weight, zone).map_err(|why| world.rejected(why))?;
+    let member = node::joiner(&world.topology, label, weight, zone)
+        .map_err(|why| world.hosts.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
-    if let Some(twin) = world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+    if let Some(twin) = world.hosts.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
         return Err(Error::NodeExists { label: twin.label.to_string() });
     }
 
@@ -49,7 +49,7 @@ pub(super) fn nodes_named(
     world: &World,
     labels: &[impl AsRef<str>],
 ) -> Result<BTreeSet<NodeId>, Error> {
-    labels.iter().map(|label| world.find(label.as_ref())).collect()
+    labels.iter().map(|label| world.hosts.find(label.as_ref())).collect()
 }
 
 /// Returns the change that removes `nodes`, whether or not another change is in progress.
@@ -59,9 +59,9 @@ pub(super) fn removal_of(
     force: bool,
 ) -> Result<Change, Error> {
     let first = *nodes.first().ok_or(Error::NoNodes)?;
-    let health = |id| world.health_of(id);
+    let health = |id| world.hosts.health_of(id);
     node::removal(&world.topology, nodes, force, &health, || world.live_keys(first).len() as u64)
-        .map_err(|why| world.rejected(why))
+        .map_err(|why| world.hosts.rejected(why))
 }
 
 /// Checks that no change is in progress, and that not all nodes are down: then no log could record
@@ -69,9 +69,9 @@ pub(super) fn removal_of(
 pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Error> {
     changes.check_no_change(world)?;
 
-    let are_all_down = world.processes().next().is_none();
-    if are_all_down && let Some(first) = world.nodes.keys().next() {
-        return Err(Error::NodeDown { label: world.label(*first) });
+    let are_all_down = world.hosts.processes().next().is_none();
+    if are_all_down && let Some(first) = world.hosts.ids().next() {
+        return Err(Error::NodeDown { label: world.hosts.label(*first) });
     }
     Ok(())
 }
@@ -79,10 +79,10 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
 /// Checks that a node may be started again. One that has been removed or replaced could elect
 /// itself with an old log.
 pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
-    let host = world.nodes.get(&world.find(label)?);
+    let host = world.hosts.get(world.hosts.find(label)?);
     let leavers = match host {
         Some(host) if host.is_retiring => Vec::new(),
-        Some(host) if host.is_given_up => world.given_up(),
+        Some(host) if host.is_given_up => world.hosts.given_up(),
         _ => return Ok(()),
     };
     Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
@@ -91,7 +91,7 @@ pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
 /// Checks that no node was given up, unless `command` removes all that were. Other commands would
 /// ask for their restart.
 pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
-    let leavers = world.given_up();
+    let leavers = world.hosts.given_up();
     let removed = match command {
         AdminCommand::RemoveNodes { labels, force: true } => labels.as_slice(),
         _ => &[],

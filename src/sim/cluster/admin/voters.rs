@@ -31,7 +31,7 @@ use crate::cluster::world::observation::{Observation, Sink};
 /// The reason why it cannot give them up.
 pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> Result<bool, Error> {
     let world = &cluster.world;
-    if nodes.is_empty() || !nodes.iter().all(|id| world.is_down(*id)) {
+    if nodes.is_empty() || !nodes.iter().all(|id| world.hosts.is_down(*id)) {
         return Ok(false);
     }
 
@@ -55,7 +55,7 @@ fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
     }
 
     // A node that has accepted a proposal needs a majority of its voters too.
-    world.agents().any(|(_, agent)| {
+    world.hosts.agents().any(|(_, agent)| {
         let Some(proposal) = agent.election().uncommitted() else { return false };
         let is_open = proposal.topology.epoch() > world.topology.epoch();
         is_open && !world.missing_of(&proposal.topology.record().voters).is_empty()
@@ -76,7 +76,7 @@ pub(super) fn poll_unstuck(
 
     // The voters have a majority, so only the running change is left to wait for.
     if gone.is_empty() || !needs_voters(&cluster.world, &gone) {
-        if is_retry_due && gone.iter().all(|id| cluster.world.is_down(*id)) {
+        if is_retry_due && gone.iter().all(|id| cluster.world.hosts.is_down(*id)) {
             ask_to_give_up(cluster, &gone);
         }
         let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
@@ -111,17 +111,18 @@ pub(super) fn poll_unstuck(
 fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
     let world = &cluster.world;
     // A leader without a majority is about to step down. It would begin a change that cannot end.
-    let leads = world.agent(survivor).is_some_and(|agent| agent.election().is_leader())
+    let leads = world.hosts.agent(survivor).is_some_and(|agent| agent.election().is_leader())
         && !world.topology.record().loses_next_ring(gone);
     if leads
-        || gone.iter().any(|id| world.is_believed_alive(survivor, *id))
+        || gone.iter().any(|id| world.hosts.is_believed_alive(survivor, *id))
         || !knows_last_change(world, survivor)
     {
         return false;
     }
 
-    let mut command = AdminCommand::RemoveNodes { labels: world.labels_of(gone), force: true };
-    if let Some(agent) = world.agent(survivor) {
+    let mut command =
+        AdminCommand::RemoveNodes { labels: world.hosts.labels_of(gone), force: true };
+    if let Some(agent) = world.hosts.agent(survivor) {
         // It may not have heard of a joiner.
         command.drop_removed(agent.election().committed());
     }
@@ -136,7 +137,7 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
     // A sole node that lost its WAL took a high term from its clock, which the survivors may never
     // have seen. Without this reset, the next leader would look deposed and its changes would be
     // ignored.
-    cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.term_of(survivor));
+    cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.hosts.term_of(survivor));
     cluster.world.faults.last_disruption = cluster.world.now;
     cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
     true
@@ -146,12 +147,15 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
 /// for one of them.
 fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
     let Some(leader) = cluster.world.ready_leader() else { return };
-    let Some((_, change)) = cluster.world.agent(leader).and_then(Agent::change) else { return };
+    let Some((_, change)) = cluster.world.hosts.agent(leader).and_then(Agent::change) else {
+        return;
+    };
     if change.topology().record().can_abort() || change.waits_for().is_disjoint(gone) {
         return;
     }
 
-    let command = AdminCommand::RemoveNodes { labels: cluster.world.labels_of(gone), force: true };
+    let command =
+        AdminCommand::RemoveNodes { labels: cluster.world.hosts.labels_of(gone), force: true };
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
         give_up(&mut cluster.world, &nodes);
@@ -162,7 +166,7 @@ fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
 /// Marks these nodes as abandoned, so that the operator never restarts them (rule 1).
 fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     for id in nodes {
-        if let Some(host) = world.nodes.get_mut(id) {
+        if let Some(host) = world.hosts.get_mut(*id) {
             host.is_given_up = true;
         }
     }
@@ -172,20 +176,20 @@ fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
 /// voters.
 fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
     let appointment = |topology| {
-        node::appointment(topology, gone, &|id| world.health_of(id))
-            .map_err(|why| world.rejected(why))
+        node::appointment(topology, gone, &|id| world.hosts.health_of(id))
+            .map_err(|why| world.hosts.rejected(why))
     };
     appointment(&world.topology)?;
 
     let members = world.topology.record().survivors(gone);
     let survivors = || members.iter().map(|member| member.id);
     for id in survivors() {
-        let label = world.label(id);
+        let label = world.hosts.label(id);
         if world.faults.is_paused(id) {
             return Err(Error::NodePaused { label });
         }
         let is_cut_off = survivors().any(|other| world.network.is_cut(other, id));
-        if world.wal_error(id).is_some() || is_cut_off {
+        if world.hosts.wal_error(id).is_some() || is_cut_off {
             return Err(Error::ChangeAborted { label });
         }
     }
@@ -193,7 +197,7 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
     // The survivors choose the voters by the newest topology that one of them knows.
     let newest_known = survivors()
         .filter(|id| knows_last_change(world, *id))
-        .filter_map(|id| world.agent(id))
+        .filter_map(|id| world.hosts.agent(id))
         .map(|agent| agent.election().committed())
         .max_by_key(|known| known.epoch());
     if let Some(known) = newest_known
@@ -203,8 +207,11 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
     }
 
     // A node that was given up may not start, so the hint names it only if there is no other.
-    let (given_up, others): (Vec<_>, _) =
-        world.labels_of(gone).into_iter().partition(|label| world.given_up().contains(label));
+    let (given_up, others): (Vec<_>, _) = world
+        .hosts
+        .labels_of(gone)
+        .into_iter()
+        .partition(|label| world.hosts.given_up().contains(label));
     Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
 }
 
@@ -215,7 +222,7 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
 /// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
 pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Error> {
     let world = &cluster.world;
-    let Some(agent) = world.agent(id) else { return Ok(()) };
+    let Some(agent) = world.hosts.agent(id) else { return Ok(()) };
     let election = agent.election();
     let own = election.committed().clone();
 
@@ -223,14 +230,14 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     let newest = world.topology.record();
     let has_accepted = election.uncommitted().is_some_and(|open| open.topology.record() == newest);
     let has_newest = has_accepted || own.record() == newest;
-    if has_newest && world.term_of(id) >= world.ready_term {
+    if has_newest && world.hosts.term_of(id) >= world.ready_term {
         return Ok(());
     }
 
     if !has_newest {
         let is_changing = own.stage().is_some() || world.topology.stage().is_some();
         if is_changing || !knows_last_change(world, id) {
-            cluster.kill(&world.label(id))?;
+            cluster.kill(&world.hosts.label(id))?;
             return Err(Error::ChangeForgotten { gone: Vec::new() });
         }
         cluster.world.topology = own;
@@ -248,7 +255,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 /// which gets every write before [`Stage::Retiring`], or continue to the new ring, which has all
 /// data from [`Stage::ReadBoth`] on.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
-    let Some(agent) = world.agent(id) else { return false };
+    let Some(agent) = world.hosts.agent(id) else { return false };
     let own = agent.election().committed().record();
     let newest = world.topology.record();
     let can_go_on = if own.can_abort() {

@@ -51,7 +51,7 @@ impl WaitTimer {
 /// disk is full.
 pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, Error> {
     let since = cluster.world.now;
-    cluster.run_until(|cluster| match cluster.world.nodes.values().find_map(Host::full_disk) {
+    cluster.run_until(|cluster| match cluster.world.hosts.values().find_map(Host::full_disk) {
         Some(full) => Poll::Ready(Err(full.into())),
         None => poll_leader(cluster, since),
     })
@@ -72,7 +72,7 @@ pub(super) fn poll_idle_leader(
     cluster: &mut Cluster,
     timer: &mut WaitTimer,
 ) -> Poll<Result<NodeId, Error>> {
-    if cluster.world.nodes.is_empty() {
+    if cluster.world.hosts.is_empty() {
         return Poll::Ready(Err(Error::NoNodes));
     }
 
@@ -102,19 +102,19 @@ pub(super) fn poll_gossip(
     since: Time,
 ) -> Poll<Result<(), Error>> {
     let world = &cluster.world;
-    let Some(process) = world.process(leader) else { return Poll::Pending };
+    let Some(process) = world.hosts.process(leader) else { return Poll::Pending };
     let is_misjudged = |id: &NodeId| {
         let believed = process.node.view().health_of(&world.time_at(leader), *id);
-        believed.is_suspect || believed.is_up == world.is_down(*id)
+        believed.is_suspect || believed.is_up == world.hosts.is_down(*id)
     };
 
     match leavers.iter().copied().find(is_misjudged) {
         None => Poll::Ready(Ok(())),
         Some(_) if may_wait(cluster, since) => Poll::Pending,
-        Some(id) if world.is_down(id) => {
-            Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.label(id) }))
+        Some(id) if world.hosts.is_down(id) => {
+            Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.hosts.label(id) }))
         }
-        Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.label(id) })),
+        Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.hosts.label(id) })),
     }
 }
 

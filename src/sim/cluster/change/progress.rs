@@ -32,7 +32,7 @@ impl ChangeLog {
         let (stage, percent) = self.progress(world)?;
         let change = self.current()?;
 
-        let nodes = world.labels_of(&change.nodes());
+        let nodes = world.hosts.labels_of(&change.nodes());
         let what = match change.origin {
             Operator(Change::Add(_)) => {
                 format!("{} {}", list(&nodes), if nodes.len() == 1 { "joins" } else { "join" })
@@ -45,10 +45,10 @@ impl ChangeLog {
                 "repairing the replicas".to_owned()
             }
             Operator(Change::HandOff(id)) | Task(LeaderTask::HandOff(id)) => {
-                format!("{} hands over keys it does not own", world.label(id))
+                format!("{} hands over keys it does not own", world.hosts.label(id))
             }
             Operator(Change::Restore(id)) | Task(LeaderTask::Restore(id)) => {
-                format!("restoring {}", world.label(id))
+                format!("restoring {}", world.hosts.label(id))
             }
             Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
             Resumed => "resuming an interrupted change".to_owned(),
@@ -92,16 +92,16 @@ impl ChangeLog {
         };
 
         let is_stuck = |&id: &NodeId| {
-            world.is_down(id)
-                || world.wal_error(id).is_some()
+            world.hosts.is_down(id)
+                || world.hosts.wal_error(id).is_some()
                 || world.faults.is_paused(id)
-                || world.are_partitioned(leader, id)
+                || world.network.are_partitioned(leader, id)
         };
         if awaited.is_empty() || !awaited.iter().all(is_stuck) {
             return None;
         }
 
-        let nodes = awaited.iter().map(|&id| (world.label(id), why_stuck(world, id, leader)));
+        let nodes = awaited.iter().map(|&id| (world.hosts.label(id), why_stuck(world, id, leader)));
         Some(Error::ChangeBlocked { nodes: nodes.collect(), percent: self.percent(world) })
     }
 
@@ -116,25 +116,27 @@ impl ChangeLog {
 }
 
 pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
-    let voters = world.labels_of(&world.topology.record().voters);
+    let voters = world.hosts.labels_of(&world.topology.record().voters);
     let missing = world.missing_voters();
     let why = if voters.is_empty() {
         "there are no voters".to_owned()
     } else if !missing.is_empty() {
-        let missing = list(&world.labels_of(&missing));
+        let missing = list(&world.hosts.labels_of(&missing));
         format!("{missing} cannot vote, and an election needs a majority of the voters")
-    } else if world.check_room().is_err() {
+    } else if world.hosts.check_room().is_err() {
         "the disk is full, so votes cannot be written".to_owned()
     } else {
         format!("the voters ({}) have not agreed on one", list(&voters))
     };
 
-    let given_up = world.given_up();
-    let down = world.labels_of(missing.iter().filter(|id| world.is_down(**id)));
+    let given_up = world.hosts.given_up();
+    let down = world.hosts.labels_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
     let has_appointment = down.iter().any(|label| given_up.contains(label));
     let lost = LostMajority {
         down: if has_appointment { given_up } else { down },
-        without_vote: world.labels_of(missing.iter().filter(|id| world.has_lost_vote(**id))),
+        without_vote: world
+            .hosts
+            .labels_of(missing.iter().filter(|id| world.hosts.has_lost_vote(**id))),
         has_appointment,
     };
     NoLeaderReason { why, lost }
@@ -142,11 +144,11 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
 
 /// Returns the reason why a stuck node does not answer `leader`.
 fn why_stuck(world: &World, id: NodeId, leader: NodeId) -> Absence {
-    match world.wal_absence(id) {
+    match world.hosts.wal_absence(id) {
         Some(absence) => absence,
-        None if world.is_down(id) => Absence::Down,
+        None if world.hosts.is_down(id) => Absence::Down,
         None if world.faults.is_paused(id) => Absence::Paused,
-        None => Absence::PartitionedFrom(world.label(leader)),
+        None => Absence::PartitionedFrom(world.hosts.label(leader)),
     }
 }
 
@@ -160,12 +162,12 @@ pub(super) fn aborted(
 ) -> Error {
     let silent = SilentNode {
         id,
-        is_down: world.is_down(id),
-        is_heard: world.is_believed_alive(observed.leader, id),
-        is_recovering: world.is_recovering(id),
+        is_down: world.hosts.is_down(id),
+        is_heard: world.hosts.is_believed_alive(observed.leader, id),
+        is_recovering: world.hosts.is_recovering(id),
         awaited: world.leader_agent().map(|leader| leader.awaited_by(id)).unwrap_or_default(),
         is_overloaded: world.is_responsive(id) && world.was_overloaded(id, observed.started),
         keys: world.live_keys(id).len() as u64,
     };
-    outcome::aborted(change, &silent, world.ring_members(), &|node| world.label(node))
+    outcome::aborted(change, &silent, world.ring_members(), &|node| world.hosts.label(node))
 }

@@ -630,7 +630,7 @@ impl AckHistory {
         key: &Key,
         version: Version,
     ) -> bool {
-        let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
+        let is_damaged = world.hosts.get(node).is_some_and(|host| host.was_disk_damaged);
         let held =
             || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
         (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)

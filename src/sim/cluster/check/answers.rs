@@ -6,7 +6,7 @@ use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::protocol::message::Reply;
 use kvsim_core::protocol::operation::{Effect, NodeList, Outcome};
-use kvsim_core::types::{Entry, Invariant, Key, NodeId, Time, Violation};
+use kvsim_core::types::{Entry, Invariant, Key, NodeId, Time, Version, Violation};
 
 use super::ack_history::AckedWrite;
 use super::rules::shown;
@@ -20,37 +20,35 @@ impl Checkers {
     ///
     /// A version identifies its value, so each value is read from only one replica's WAL.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
-        for (id, process) in world.processes() {
+        for (id, process) in world.hosts.processes() {
             world.check_interrupt()?;
-            let other_replicas = |key: &Key| {
-                let replicas = world.topology.replicas(key.token());
-                replicas
-                    .as_slice()
-                    .iter()
-                    .copied()
-                    .filter(move |other| *other != id && replicas.contains(id))
+            // The nodes come in order of their ids, so a lower one has already added the value.
+            let is_known = |key: &Key, version: Version| {
+                co_replicas(world, id, key)
+                    .any(|other| other < id && has_plain_value(world, other, key, version))
             };
-            let holds = |node, key: &Key, version| {
-                world.store(node).is_some_and(|it| it.has_plain_value(key, version))
-            };
-            let is_known = |key: &Key, version| {
-                other_replicas(key).any(|other| other < id && holds(other, key, version))
-            };
-
-            process.replica().store().each_entry_except(is_known, &mut |key, entry| {
-                let replicas = world.topology.replicas(key.token()).as_slice();
-                let mut running = replicas.iter().filter_map(|id| world.process(*id));
-                let is_deleted = running
-                    .any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
-                let mut holders = NodeList::from_iter([id]);
-                holders.extend(
-                    other_replicas(&key)
-                        .filter(|other| *other > id && holds(*other, &key, entry.version)),
-                );
-                self.acks.on_recovered(&key, &entry, holders, replicas, is_deleted);
+            let store = process.replica().store();
+            store.each_entry_except(is_known, &mut |key, entry| {
+                self.recover_entry(world, id, &key, &entry);
             })?;
         }
         Ok(())
+    }
+
+    /// Adds an entry from the WAL of `node` to the ack history.
+    fn recover_entry(&mut self, world: &World, node: NodeId, key: &Key, entry: &Entry) {
+        let replicas = world.topology.replicas(key.token()).as_slice();
+        let is_deleted = replicas
+            .iter()
+            .filter_map(|id| world.hosts.process(*id))
+            .any(|process| process.replica().knows_deleted(key, entry.version).is_some());
+
+        // The replicas with higher ids will skip this value, so they are listed as holders now.
+        let mut holders = NodeList::from_iter([node]);
+        let later = co_replicas(world, node, key).filter(|other| *other > node);
+        holders.extend(later.filter(|other| has_plain_value(world, *other, key, entry.version)));
+
+        self.acks.on_recovered(key, entry, holders, replicas, is_deleted);
     }
 
     /// Records the version that a coordinator has given to a write.
@@ -106,7 +104,7 @@ impl Checkers {
         replicas: NodeList,
     ) {
         let Some(notes) = self.processes.get_mut(&node) else { return };
-        let holds = |node, version| world.version_at(node, key) >= Some(version);
+        let holds = |node, version| world.hosts.version_at(node, key) >= Some(version);
         notes
             .write_starts
             .entry(id)
@@ -119,7 +117,7 @@ impl Checkers {
         else {
             return;
         };
-        let Some(process) = world.process(to) else { return };
+        let Some(process) = world.hosts.process(to) else { return };
         if process.is_late(request_id) || !matches!(reply, Reply::Stored { .. }) {
             return;
         }
@@ -181,14 +179,8 @@ impl Checkers {
             self.acks.end_read(world, answer.operation, key, found, client.started);
         }
         if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
-            self.on_found(
-                world,
-                answer.operation,
-                node,
-                key,
-                entry.as_ref().map(|entry| entry.version),
-                has_held,
-            );
+            let found = entry.as_ref().map(|entry| entry.version);
+            self.on_found(world, answer.operation, node, key, found, has_held);
             if let Some(entry) = entry {
                 self.acks.on_read(key, entry, world.latest_clock());
             }
@@ -220,15 +212,10 @@ impl Checkers {
                 if has_right_clocks && is_hidden {
                     let subject =
                         format!("acknowledges version {} of {}", entry.version, shown(key));
+                    let found = "an earlier write that hides it";
                     let expected = "none, since the clocks are right";
-                    let finding = Violation::new(
-                        Invariant::Kv10,
-                        subject,
-                        "an earlier write that hides it",
-                        expected,
-                    )
-                    .by(&[node]);
-                    self.report(world, [finding]);
+                    let violation = Violation::new(Invariant::Kv10, subject, found, expected);
+                    self.report(world, [violation.by(&[node])]);
                 }
             }
             Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) => {
@@ -237,6 +224,17 @@ impl Checkers {
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }
+}
+
+/// Returns the other replicas of `key`, or none if `node` is not a replica itself.
+fn co_replicas(world: &World, node: NodeId, key: &Key) -> impl Iterator<Item = NodeId> {
+    let replicas = world.topology.replicas(key.token());
+    let nodes = if replicas.contains(node) { replicas.as_slice() } else { &[] };
+    nodes.iter().copied().filter(move |other| *other != node)
+}
+
+fn has_plain_value(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    world.hosts.store(node).is_some_and(|store| store.has_plain_value(key, version))
 }
 
 fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrite {

@@ -16,15 +16,16 @@ use crate::cluster::world::World;
 /// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which
 /// counts too.
 pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Option<u64> {
-    let is_full = world.nodes.get(&node).is_some_and(|host| host.full_disk().is_some());
+    let is_full = world.hosts.get(node).is_some_and(|host| host.full_disk().is_some());
     let gossiped = if is_full {
-        world.agent(node).map(|agent| agent.membership().incarnation())
+        world.hosts.agent(node).map(|agent| agent.membership().incarnation())
     } else {
         None
     };
 
     // If the last incarnation is synced, no image has to be opened.
-    let synced = world.store(node).filter(|store| is_synced(world, node, store.incarnation_end()));
+    let synced =
+        world.hosts.store(node).filter(|store| is_synced(world, node, store.incarnation_end()));
     let durable = match synced {
         Some(store) => Some(store.incarnation()),
         None => after_power_loss(world, node).map(|(.., incarnation)| incarnation),
@@ -39,7 +40,7 @@ pub(in crate::cluster) fn after_power_loss(
     node: NodeId,
 ) -> Option<(Store, VoterPromises, u64)> {
     let (store, state) =
-        world.dir.after_power_loss(&world.nodes.get(&node)?.label, world.store_options())?;
+        world.dir.after_power_loss(&world.hosts.get(node)?.label, world.store_options())?;
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }
@@ -50,7 +51,7 @@ pub(in crate::cluster) fn is_synced(
     node: NodeId,
     end: Option<(Arc<str>, u64)>,
 ) -> bool {
-    let (Some(host), Some((file, offset))) = (world.nodes.get(&node), end) else { return false };
+    let (Some(host), Some((file, offset))) = (world.hosts.get(node), end) else { return false };
     world.dir.synced(&host.label, &file) >= Some(offset)
 }
 

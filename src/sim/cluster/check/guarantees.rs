@@ -24,20 +24,25 @@ impl Checkers {
         has_held: HasHeld,
     ) {
         let is_removed = self.is_quorum_being_removed(world, id, key, has_held);
-        // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by
-        // too many power losses.
         let is_excused = |bound| {
             let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else {
                 return true;
             };
-            let now = world.latest_clock();
             // The history forgets a write that has left with its nodes. If that was from the
             // future, the next is below it.
-            bound > write.version
-                || is_removed
-                || bound <= world.topology.record().cleared_before
-                || (found.is_none()
-                    && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
+            if bound > write.version {
+                return true;
+            }
+
+            // A version may be missed if it was removed with its nodes, cleared, deleted, or taken
+            // by too many power losses.
+            let now = world.latest_clock();
+            let is_cleared = bound <= world.topology.record().cleared_before;
+            let may_be_deleted = found.is_none()
+                && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now));
+            is_removed
+                || is_cleared
+                || may_be_deleted
                 || self.acks.has_lost_majority(key, write, bound)
         };
         let stale = self.values.on_found(id.0, key, node, found, is_excused);
@@ -64,7 +69,7 @@ impl Checkers {
             ((dead.contains(node) || has_left(node)) && has_held(**node, key, bound))
                 || self.acks.has_lost(**node, key, bound)
         };
-        world.nodes.keys().filter(is_gone).count()
+        world.hosts.ids().filter(is_gone).count()
             >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
     }
 
@@ -90,14 +95,12 @@ impl Checkers {
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
         let may_have_lost =
             |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
-        if is_future && is_kept && !world.labels.keys().any(may_have_lost) {
+        if is_future && is_kept && !world.hosts.labels().keys().any(may_have_lost) {
             let subject = format!("acknowledges a write of {}", shown(&answer.key));
             let expected = format!("one above the future-dated {earlier}, which hides it");
-            self.report(
-                world,
-                [Violation::new(Invariant::Kv10, subject, format!("version {version}"), expected)
-                    .by(&[node])],
-            );
+            let found = format!("version {version}");
+            let violation = Violation::new(Invariant::Kv10, subject, found, expected);
+            self.report(world, [violation.by(&[node])]);
         }
     }
 

@@ -58,17 +58,17 @@ impl Checkers {
         leaving: &[NodeId],
         cause: Destruction,
     ) {
-        let staying = world.nodes.keys().filter(|node| !leaving.contains(node));
+        let staying = world.hosts.ids().filter(|node| !leaving.contains(node));
         let (readable, unreadable): (Vec<NodeId>, Vec<NodeId>) =
-            staying.partition(|node| world.is_readable(**node));
+            staying.partition(|node| world.hosts.is_readable(**node));
         let now = world.latest_clock();
 
         let mut surviving = BTreeMap::new();
         for key in keys {
             let Some(write) = self.acks.newest(&key) else { continue };
-            let held = readable.iter().filter_map(|node| world.version_at(*node, &key)).max();
+            let held = readable.iter().filter_map(|node| world.hosts.version_at(*node, &key)).max();
             let has_purged = |node: &NodeId| {
-                let replica = world.sound_replica(*node);
+                let replica = world.hosts.sound_replica(*node);
                 replica.is_some_and(|it| it.knows_deleted(&key, write.version).is_some())
             };
             let is_purged = write.is_gone(now) && readable.iter().any(has_purged);
@@ -93,9 +93,9 @@ impl Checkers {
     /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that
     /// is the floor.
     fn versions_and_floors_at(&self, world: &World, id: NodeId) -> BTreeMap<Key, Version> {
-        let Some(store) = world.store(id) else { return BTreeMap::new() };
+        let Some(store) = world.hosts.store(id) else { return BTreeMap::new() };
 
-        let mut versions = world.versions_at(id);
+        let mut versions = world.hosts.versions_at(id);
         for (key, history) in self.acks.keys() {
             if !history.may_be_gone(world.latest_clock()) {
                 continue;
@@ -108,7 +108,7 @@ impl Checkers {
     }
 
     pub(super) fn before_process_end(&mut self, world: &World, node: NodeId) {
-        if world.nodes.get(&node).is_some_and(|host| host.full_disk().is_some()) {
+        if world.hosts.get(node).is_some_and(|host| host.full_disk().is_some()) {
             // Its incarnation is not durable, so the next process may gossip the same one.
             self.keep_incarnation(world, node);
         }
@@ -154,10 +154,10 @@ impl Checkers {
     /// lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
-        let mut remaining = world.newest_versions(nodes);
-        for &node in world.nodes.keys() {
+        let mut remaining = world.hosts.newest_versions(nodes);
+        for &node in world.hosts.ids() {
             // The nodes that are up are counted already.
-            if nodes.contains(&node) || !world.is_down(node) {
+            if nodes.contains(&node) || !world.hosts.is_down(node) {
                 continue;
             }
             for (key, version) in self.versions_while_down(world, node) {
@@ -183,7 +183,7 @@ impl Checkers {
     /// Returns the versions on the disk of a node that is down, and the writes that it confirmed
     /// before a power loss. Its restart accounts for those writes.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
-        let store = world.dir.after_restart(&world.label(node), world.store_options());
+        let store = world.dir.after_restart(&world.hosts.label(node), world.store_options());
         let mut versions = match store {
             Some(store) => store.versions(&[TokenRange::ALL], None, usize::MAX).0,
             None => Vec::new(),

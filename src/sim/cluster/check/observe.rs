@@ -67,13 +67,8 @@ impl Checkers {
                 }
                 // It names its entry only after a round trip, in which later writes may have ended.
                 if let ClientOp::Change { .. } = request.op {
-                    let replicas = world
-                        .topology
-                        .replicas(request.key.token())
-                        .as_slice()
-                        .iter()
-                        .copied()
-                        .collect();
+                    let replicas = world.topology.replicas(request.key.token()).as_slice();
+                    let replicas = replicas.iter().copied().collect();
                     self.on_write_start(world, *coordinator, id, &request.key, replicas);
                 }
             }
@@ -103,8 +98,11 @@ impl Checkers {
                 ..
             } if origin.is_repair() => {
                 // Replicas must be equal only after a repair that has left out no node.
-                self.equal_since =
-                    moved.left_out.is_empty().then_some((started, world.topology.epoch()));
+                self.equal_since = if moved.left_out.is_empty() {
+                    Some((started, world.topology.epoch()))
+                } else {
+                    None
+                };
             }
             _ => {}
         }

@@ -43,7 +43,7 @@ pub fn shortfall(level: Level, owners: &Replicas, holds: impl Holds) -> Option<(
     let needed = needed(level, owners);
     // Asking a node may mean reading its disk, so no more are asked than necessary.
     let having = owners.as_slice().iter().filter(|node| holds(**node)).take(needed).count();
-    (having < needed).then_some((having, needed))
+    if having < needed { Some((having, needed)) } else { None }
 }
 
 /// Returns true for the levels that are a majority of any number of replicas.
@@ -53,10 +53,14 @@ pub fn is_majority(level: Level) -> bool {
 
 /// Formats a key for a violation message.
 pub fn shown(key: &Key) -> impl Display {
-    format!("{}{}", if key.is_ballot() { "the ballot of " } else { "" }, key.bytes().escape_ascii())
+    let prefix = if key.is_ballot() { "the ballot of " } else { "" };
+    format!("{prefix}{}", key.bytes().escape_ascii())
 }
 
 /// Formats an optional version for a violation message.
 pub fn shown_version(version: Option<Version>) -> String {
-    version.map_or_else(|| "no version".to_owned(), |version| format!("version {version}"))
+    match version {
+        Some(version) => format!("version {version}"),
+        None => "no version".to_owned(),
+    }
 }

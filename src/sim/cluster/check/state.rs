@@ -78,7 +78,7 @@ impl StateCheck<'_> {
     /// false.
     pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
         // Each log is read twice, and a last step compares the copies.
-        let steps = 2 * self.world.processes().count() + 1;
+        let steps = 2 * self.world.hosts.processes().count() + 1;
         let mut done = 0;
         let next_step = &mut || {
             let percent = (100 * done / steps) as u8;
@@ -90,8 +90,11 @@ impl StateCheck<'_> {
         // cause.
         let mut violations = self.checkers.violations.clone();
         for violation in &mut violations {
-            violation.what.extend(violation.at.map(|at| format!(" (at {} us)", at.0)));
+            if let Some(at) = violation.at {
+                violation.what.push_str(&format!(" (at {} us)", at.0));
+            }
         }
+
         let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
         let mut report = CheckReport {
@@ -117,9 +120,10 @@ impl StateCheck<'_> {
         let world = self.world;
         let one = "data that only it holds is not checked";
         let many = "data that only they hold is not checked";
-        let mut notes: Vec<_> = down_note(&world.down_nodes(), one, many).into_iter().collect();
-        for (id, label, _) in world.running() {
-            if !world.is_readable(id) {
+        let mut notes: Vec<_> =
+            down_note(&world.hosts.down_nodes(), one, many).into_iter().collect();
+        for (id, label, _) in world.hosts.running() {
+            if !world.hosts.is_readable(id) {
                 notes.push(failed_log(label));
             }
         }
@@ -131,14 +135,14 @@ impl StateCheck<'_> {
             ));
         }
         let in_flight = world.clients.counts().in_flight;
-        if in_flight > 0 {
-            notes.push(match in_flight {
-                1 => "1 operation is in flight, so its write may or may not take effect".to_owned(),
-                _ => format!(
-                    "{in_flight} operations are in flight, so their writes may or may not take \
-                     effect"
-                ),
-            });
+        match in_flight {
+            0 => {}
+            1 => notes.push(
+                "1 operation is in flight, so its write may or may not take effect".to_owned(),
+            ),
+            _ => notes.push(format!(
+                "{in_flight} operations are in flight, so their writes may or may not take effect"
+            )),
         }
         let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
         if !faults.is_empty() {
@@ -176,6 +180,7 @@ impl StateCheck<'_> {
             results.push(unequal(Invariant::Stat1, counter, found, expected, source));
         };
 
+        // Every message was delivered or dropped, or is still on its way.
         let MessageCounts { sent, duplicated, delivered, dropped, in_flight } =
             world.network.counts();
         let accounted = delivered + dropped + in_flight;
@@ -193,6 +198,7 @@ impl StateCheck<'_> {
             .count();
         equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
 
+        // Every request that reached a busy node has left its queue, or is still in it.
         if world.config.capacity.is_some() {
             let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } =
                 world.queue_counts();
@@ -201,6 +207,7 @@ impl StateCheck<'_> {
             equal(&"requests that reached a queue", arrived, accounted, sum);
         }
 
+        // Every operation has one outcome, and the metrics count it too.
         let counts = world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
         equal(
@@ -220,9 +227,10 @@ impl StateCheck<'_> {
             );
         }
 
+        // The stores count the same reads as the checkers have seen.
         let mut reads = 0;
         let mut served = 0;
-        for (id, label, process) in world.running() {
+        for (id, label, process) in world.hosts.running() {
             let stats = process.replica().store().stats();
             equal(
                 &format_args!("{label}: reads"),
@@ -231,7 +239,7 @@ impl StateCheck<'_> {
                 "hits + misses",
             );
             // A failed log counts reads that it does not serve.
-            if world.is_readable(id) {
+            if world.hosts.is_readable(id) {
                 reads += stats.reads;
                 served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
             }
@@ -254,35 +262,31 @@ impl StateCheck<'_> {
 /// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has
 /// each store read its whole log again, and compare it with its table and cache.
 fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
-    let refusal = |error| {
-        Violation::new(
-            Invariant::File1,
-            "the data directory",
-            format!("an error ({error})"),
-            "a directory that the next start accepts",
-        )
-    };
-    report.add("FILE-1", 1, world.dir.directory.verify().err().map(refusal));
+    let mut refusal = None;
+    if let Err(error) = world.dir.directory.verify() {
+        let found = format!("an error ({error})");
+        let expected = "a directory that the next start accepts";
+        refusal = Some(Violation::new(Invariant::File1, "the data directory", found, expected));
+    }
+    report.add("FILE-1", 1, refusal);
 
     let mut stores = 0;
     let mut violations = Vec::new();
-    for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+    for (id, label, process) in
+        world.hosts.running().filter(|(id, ..)| world.hosts.is_readable(*id))
+    {
         next_step()?;
         stores += 1;
         match process.replica().store().verify() {
             Ok(found) => {
-                violations.extend(
-                    found.into_iter().map(|it| it.by(&[id]).with_labels(|_| label.to_owned())),
-                );
+                for violation in found {
+                    violations.push(violation.by(&[id]).with_labels(|_| label.to_owned()));
+                }
             }
             Err(error) => {
                 let subject = format!("{label}: rereads its log");
-                violations.push(Violation::new(
-                    Invariant::Wal3,
-                    subject,
-                    format!("an error ({error})"),
-                    "an intact log",
-                ));
+                let found = format!("an error ({error})");
+                violations.push(Violation::new(Invariant::Wal3, subject, found, "an intact log"));
             }
         }
     }
@@ -294,7 +298,7 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 /// keeps it.
 fn check_hints(world: &World, report: &mut CheckReport) {
     let mut results = Vec::new();
-    for (_, keeper, process) in world.running() {
+    for (_, keeper, process) in world.hosts.running() {
         let topology = process.replica().topology();
         // During a ring change the replicas differ from stage to stage, so only a stable ring is
         // checked.
@@ -306,7 +310,7 @@ fn check_hints(world: &World, report: &mut CheckReport) {
                 None
             } else {
                 let subject = format!("{keeper}: keeps a hint for {}", shown(key));
-                let found = format!("the target {}", world.label(target));
+                let found = format!("the target {}", world.hosts.label(target));
                 Some(Violation::new(Invariant::Hint2, subject, found, "a replica of the key"))
             };
             results.push(violation);

@@ -17,8 +17,10 @@ use crate::cluster::world::World;
 pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
     let is_long_ago = |since| world.has_passed(since, belief_bound(world));
     let is_running = |node| {
-        let started = world.process(node).map(|process| process.started);
-        started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_prompt(node)
+        let started = world.hosts.process(node).map(|process| process.started);
+        started.is_some_and(is_long_ago)
+            && world.hosts.is_readable(node)
+            && world.faults.is_prompt(node)
     };
     // A node that is out of the ring gets no gossip. Without a leader to end its change, it keeps
     // running.
@@ -32,9 +34,9 @@ pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId)
 /// MEM-1: returns true if `node` has been down, without other faults, for long enough that
 /// `observer` must know.
 pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId) -> bool {
-    let is_down = world.nodes.get(&node).is_some_and(|host| host.process.is_none());
+    let is_down = world.hosts.get(node).is_some_and(|host| host.process.is_none());
     // A node outside the ring gets no gossip.
-    let can_hear = || world.topology.label(observer).is_some() && !world.is_down(observer);
+    let can_hear = || world.topology.label(observer).is_some() && !world.hosts.is_down(observer);
     is_down && can_hear() && is_calm_for(world, belief_bound(world))
 }
 
@@ -48,19 +50,23 @@ pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
     }
 
     // A node that has lost its log does not know that it votes until it hears so.
-    let knows =
-        |voter: &NodeId| world.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
+    let knows = |voter: &NodeId| {
+        world.hosts.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0))
+    };
     let can_elect = |voters: &[NodeId]| {
         voters.is_empty() || (world.missing_of(voters).is_empty() && voters.iter().all(knows))
     };
 
     let committed = world
+        .hosts
         .agents()
         .map(|(_, agent)| agent.election().committed().epoch())
         .max()
         .unwrap_or_default();
-    let accepted =
-        world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+    let accepted = world
+        .hosts
+        .agents()
+        .filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
     let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
     // A leader may crash before any node has noted its commit. Then the former voters are needed
     // once more.
@@ -76,7 +82,7 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
     // This runs after most events, so the conditions that are cheap and often false come first.
     let Some(since) = world.network_sound_since() else { return false };
     if !world.has_passed(since.max(world.faults.last_disruption), bound)
-        || !world.faults.delay_nothing()
+        || !world.faults.delay_nothing(&world.network)
     {
         return false;
     }
@@ -85,21 +91,22 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
     let is_default = config.latency == Latency::NETWORK
         && test_options.agents.is_default()
         && !test_options.rare_branches;
-    is_default && world.running().all(|(node, ..)| world.is_readable(node))
+    is_default && world.hosts.running().all(|(node, ..)| world.hosts.is_readable(node))
 }
 
 /// Returns the time in which all views learn of a death, or of a return.
 pub(in crate::cluster) fn belief_bound(world: &World) -> Duration {
     let options = AgentOptions::default().membership;
-    options.detection_bound(world.nodes.len()) + options.healing_bound(world.nodes.len())
+    options.detection_bound(world.hosts.len()) + options.healing_bound(world.hosts.len())
 }
 
 /// Returns the nodes that consider themselves leaders, each with its term.
 pub(in crate::cluster) fn leaders(world: &World) -> impl Iterator<Item = (NodeId, u64)> {
     world
+        .hosts
         .agents()
         .filter(|(_, agent)| agent.election().is_leader())
-        .map(|(node, _)| (node, world.term_of(node)))
+        .map(|(node, _)| (node, world.hosts.term_of(node)))
 }
 
 /// Returns true if `node` is a former member in this topology.

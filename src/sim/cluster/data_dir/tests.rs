@@ -18,7 +18,7 @@ fn open(disk: Arc<dyn Disk>) -> Result<Cluster, Error> {
 fn assert_noted(cluster: &mut Cluster, when: &str) {
     assert_eq!(cluster.check().violations, [], "{when}");
     let noted = cluster.world.dir.directory.expect_no_nodes().is_err();
-    assert_eq!(noted, !cluster.world.nodes.is_empty(), "{when}");
+    assert_eq!(noted, !cluster.world.hosts.is_empty(), "{when}");
 }
 
 /// Nodes come to an empty cluster, and go until it is empty; `look` is shown it on the way.
@@ -123,7 +123,7 @@ fn sessions_share_no_run_or_counter() {
             counters.insert(
                 cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter,
             );
-            runs.extend(cluster.world.processes().map(|(_, process)| process.node.run().0));
+            runs.extend(cluster.world.hosts.processes().map(|(_, process)| process.node.run().0));
             cluster.kill("node1").unwrap();
             cluster.restart("node1").unwrap();
         }
@@ -153,7 +153,7 @@ fn reopening_finds_the_holders_of_each_key() {
         ("expired", [Some(&new), Some(&expired), Some(&new)], &[1, 2, 3]),
     ];
     for (name, entries, _) in cases {
-        for ((_, process), entry) in cluster.world.processes().zip(entries) {
+        for ((_, process), entry) in cluster.world.hosts.processes().zip(entries) {
             let store = process.replica().store();
             if let Some(entry) = entry {
                 store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap();

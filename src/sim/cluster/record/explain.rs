@@ -32,8 +32,8 @@ impl Trace {
         for label in &placement.replicas {
             if messages.iter().all(|message| message.to != *label)
                 && let Some(coordinator) = coordinator
-                && let Ok(node) = world.find(label)
-                && !world.is_believed_alive(coordinator, node)
+                && let Ok(node) = world.hosts.find(label)
+                && !world.hosts.is_believed_alive(coordinator, node)
             {
                 taken_for_dead.push(label.clone());
             }
@@ -44,10 +44,10 @@ impl Trace {
         Ok(Explanation {
             phases: self.phases(id),
             taken_for_dead,
-            hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
+            hinted: world.hosts.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
             levels: world.config.levels,
-            coordinator: coordinator.map_or_else(String::new, |node| world.label(node)),
+            coordinator: coordinator.map_or_else(String::new, |node| world.hosts.label(node)),
             started,
             took: world.now.since(started),
             messages,
@@ -102,8 +102,8 @@ impl Trace {
             let message = |from, to, end| TracedMessage {
                 sent: at,
                 end,
-                from: world.label(from),
-                to: world.label(to),
+                from: world.hosts.label(from),
+                to: world.hosts.label(to),
                 kind: what,
                 version,
             };
@@ -117,8 +117,8 @@ impl Trace {
                 (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
                     // The trace does not number messages, so this ends the oldest one in flight
                     // that matches.
-                    let from = world.label(peer);
-                    let to = world.label(node);
+                    let from = world.hosts.label(peer);
+                    let to = world.hosts.label(node);
                     let is_match = |sent: &TracedMessage| {
                         sent.from == from
                             && sent.to == to
@@ -192,7 +192,7 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
 }
 
 pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
-    let peer = event.peer.map(|peer| world.label(peer));
+    let peer = event.peer.map(|peer| world.hosts.label(peer));
     // A leader's task is about the peer, which then is the subject of the sentence.
     let is_task = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
     let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
@@ -214,6 +214,6 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
 
     let words: Vec<String> =
         [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
-    let node = event.node.map(|node| world.label(node));
+    let node = event.node.map(|node| world.hosts.label(node));
     EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
 }

@@ -68,7 +68,7 @@ impl Metrics {
     /// Counts a replica's answer if it is late, or if it confirms a read repair.
     fn count_answer(&mut self, world: &World, envelope: &Envelope) {
         let Body::Answer(reply) = &envelope.body else { return };
-        let Some(process) = world.process(envelope.to) else { return };
+        let Some(process) = world.hosts.process(envelope.to) else { return };
         if process.is_late(envelope.request_id) {
             self.late_answers += 1;
         } else if let Ok(Reply::Stored { .. }) = reply
@@ -120,9 +120,9 @@ impl Metrics {
             by_node.entry(*node).or_default().push(stats.report(*kind));
         }
 
-        let label = |node| world.label(node);
+        let label = |node| world.hosts.label(node);
         let stores: Vec<_> =
-            world.processes().map(|(_, process)| process.replica().store().stats()).collect();
+            world.hosts.processes().map(|(_, process)| process.replica().store().stats()).collect();
 
         let mut kinds = vec![OperationKind::Put, OperationKind::Get, OperationKind::Delete];
         // Most sessions have no transactions.
@@ -155,7 +155,7 @@ impl Metrics {
     /// Returns the hint counts of all processes, including those that have ended.
     pub(in crate::cluster) fn hint_counts(&self, world: &World) -> HintCounts {
         let mut counts = self.hints_of_gone.clone();
-        for (_, process) in world.processes() {
+        for (_, process) in world.hosts.processes() {
             counts.add(&process.node.hints().counts());
         }
         counts

@@ -134,7 +134,7 @@ impl Recorder {
             Observation::Stepped => self.record_state(world, false),
             Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
             Observation::Playing(&SimEvent::Timer { node, generation }) => {
-                self.active_agent = world.same_process(node, generation).and(Some(node));
+                self.active_agent = world.hosts.same_process(node, generation).and(Some(node));
             }
             Observation::Played => {
                 self.is_client_turn = false;
@@ -294,7 +294,7 @@ impl Recorder {
 
     fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
         self.is_state_stale = true;
-        self.marks.push(mark(kind, format!("{} {what}", world.label(node))));
+        self.marks.push(mark(kind, format!("{} {what}", world.hosts.label(node))));
     }
 
     pub fn between_commands(&mut self, world: &World) {
@@ -347,8 +347,8 @@ impl Recorder {
             return self.state.mark_uncounted(world, &mut self.tape, node);
         }
 
-        let node = world.shared_label(node);
-        let target = world.shared_label(target);
+        let node = world.hosts.shared_label(node);
+        let target = world.hosts.shared_label(target);
         let what = end.map_or("kept", HintOutcome::name);
         let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
@@ -397,8 +397,8 @@ impl Recorder {
             return;
         }
 
-        let from = world.shared_label(envelope.from);
-        let to = world.shared_label(envelope.to);
+        let from = world.hosts.shared_label(envelope.from);
+        let to = world.hosts.shared_label(envelope.to);
         let what = envelope.name();
         let key = envelope.key().map(text);
         let version = envelope.body.version().map(AsText);
@@ -442,10 +442,10 @@ impl Recorder {
             self.logs.commits_left = 0;
         }
 
-        let node = world.shared_label(client.coordinator);
+        let node = world.hosts.shared_label(client.coordinator);
         let what = OperationKind::from_op(&request.op).name();
         let needed = request.level.need(replicas.len());
-        let replicas = world.shared_labels(replicas);
+        let replicas = world.hosts.shared_labels(replicas);
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
         let value = match &request.op {

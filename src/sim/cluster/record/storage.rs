@@ -61,7 +61,7 @@ impl StorageTracer {
         if operation != self.operation || self.lookups.len() + self.appends.len() >= MAX_STEPS {
             return None;
         }
-        let store = world.store(envelope.to)?;
+        let store = world.hosts.store(envelope.to)?;
         match request {
             Request::Get { key, .. } if *key == self.key => Some(PendingRequest::Get {
                 stats: store.cache_stats(),
@@ -77,10 +77,10 @@ impl StorageTracer {
 
     fn after_request(&mut self, world: &World, id: NodeId) {
         let Some(pending) = self.pending.take() else { return };
-        let Some(host) = world.nodes.get(&id) else { return };
-        let Some(store) = world.store(id) else { return };
+        let Some(host) = world.hosts.get(id) else { return };
+        let Some(store) = world.hosts.store(id) else { return };
 
-        let node = world.label(id);
+        let node = world.hosts.label(id);
         match pending {
             PendingRequest::Get { stats, oldest } => {
                 let Some(result) = cache_result(store, &self.key, stats) else { return };
@@ -92,7 +92,7 @@ impl StorageTracer {
             PendingRequest::Put { version, appended } => {
                 // A replica appends nothing if it refuses the write, or has it already.
                 let sequence = store.wal_progress().appended;
-                if sequence > appended && world.version_at(id, &self.key) == Some(version) {
+                if sequence > appended && world.hosts.version_at(id, &self.key) == Some(version) {
                     let append = TracedAppend {
                         node,
                         sequence,
@@ -108,7 +108,7 @@ impl StorageTracer {
 
     fn follow_appends(&mut self, world: &World) {
         for (node, generation, append) in &mut self.appends {
-            let Some(process) = world.same_process(*node, *generation) else { continue };
+            let Some(process) = world.hosts.same_process(*node, *generation) else { continue };
             let progress = process.replica().store().wal_progress();
             if progress.written >= append.sequence {
                 append.written.get_or_insert(world.now);

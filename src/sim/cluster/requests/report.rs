@@ -26,18 +26,18 @@ pub(super) fn write_report(
     let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
     // A replica of which nothing is known to be wrong may just be late.
     let unreachable = silent.filter_map(|id| {
-        let why = why_silent(world, id, Some(node)).or_else(|| world.wal_absence(id))?;
-        Some((world.shared_label(id), why))
+        let why = why_silent(world, id, Some(node)).or_else(|| world.hosts.wal_absence(id))?;
+        Some((world.hosts.shared_label(id), why))
     });
     let report = WriteReport {
-        replicas: world.shared_labels(replicas),
-        acks: world.shared_labels(acks.as_slice()),
+        replicas: world.hosts.shared_labels(replicas),
+        acks: world.hosts.shared_labels(acks.as_slice()),
         unreachable: unreachable.collect(),
         needed: usize::from(answer.planned.needed),
         newer: *newer,
         retried_for_skew: answer.retried_for_skew,
         existed: answer.existed,
-        hinted: world.shared_labels(answer.hinted.as_slice()),
+        hinted: world.hosts.shared_labels(answer.hinted.as_slice()),
         took: world.now.duration_since(started),
         ..WriteReport::new(&answer.key, *version)
     };
@@ -91,13 +91,13 @@ pub(super) fn read_report(
         key: key.bytes().to_vec(),
         value,
         source,
-        replicas: world.shared_labels(answer.planned.replicas.as_slice()),
-        acks: world.shared_labels(acks.as_slice()),
+        replicas: world.hosts.shared_labels(answer.planned.replicas.as_slice()),
+        acks: world.hosts.shared_labels(acks.as_slice()),
         needed: usize::from(answer.planned.needed),
         version: entry.and_then(Entry::written_at),
         expires: entry.and_then(|entry| entry.expires),
         ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))).map(Into::into),
-        repaired: world.shared_labels(repaired.as_slice()),
+        repaired: world.hosts.shared_labels(repaired.as_slice()),
         missed,
         conflicts: loss_reports(world, conflicts.iter()),
         took: world.now.duration_since(started),
@@ -110,7 +110,7 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let client = world.clients.open.get(&id)?;
     let is_paused = world.faults.is_paused(client.coordinator);
     if !is_paused
-        && let Some(process) = world.process(client.coordinator)
+        && let Some(process) = world.hosts.process(client.coordinator)
         && process.node.owes_answer(id)
     {
         // The coordinator has resumed, and answers at the deadline itself.
@@ -120,7 +120,7 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
     let replicas = world.topology.replicas(client.request.key.token());
     let needed = client.request.level.need(replicas.len());
-    let missing = vec![(world.label(client.coordinator), why)];
+    let missing = vec![(world.hosts.label(client.coordinator), why)];
     Some(match client.request.op {
         ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
         ClientOp::Transaction(_) => Error::CommitUnknown { missing },
@@ -136,11 +136,11 @@ pub(super) struct CoordinatorFacts<'a> {
 
 impl NodeFacts for CoordinatorFacts<'_> {
     fn name(&self, node: NodeId) -> String {
-        self.world.label(node)
+        self.world.hosts.label(node)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.world.is_believed_alive(self.coordinator, node)
+        self.world.hosts.is_believed_alive(self.coordinator, node)
     }
 
     fn why(&self, node: NodeId, known: Absence) -> Absence {
@@ -157,16 +157,16 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 
     fn is_recovering(&self, node: NodeId) -> bool {
-        self.world.is_recovering(node)
+        self.world.hosts.is_recovering(node)
     }
 
     fn restore_wait(&self, node: NodeId) -> RestoreWait {
         let world = self.world;
         let health = |id| {
-            if !world.is_responsive(id) || world.are_partitioned(self.coordinator, id) {
+            if !world.is_responsive(id) || world.network.are_partitioned(self.coordinator, id) {
                 return None;
             }
-            Some(world.process(id)?.replica().condition())
+            Some(world.hosts.process(id)?.replica().condition())
         };
         RestoreWait::new(&world.topology, &[node], &health)
     }
@@ -178,13 +178,13 @@ pub(super) fn why_silent(
     id: NodeId,
     coordinator: Option<NodeId>,
 ) -> Option<Absence> {
-    match world.nodes.get(&id) {
+    match world.hosts.get(id) {
         Some(host) if host.process.is_none() => Some(Absence::Down),
         Some(host) if !host.is_serving() => Some(Absence::Starting),
         Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
         _ => match coordinator {
-            Some(from) if world.are_partitioned(from, id) => {
-                Some(Absence::PartitionedFrom(world.label(from)))
+            Some(from) if world.network.are_partitioned(from, id) => {
+                Some(Absence::PartitionedFrom(world.hosts.label(from)))
             }
             _ => None,
         },

@@ -52,17 +52,20 @@ impl KeySet {
         };
         check_memory(world, options, own)?;
 
+        // Reads must find each own key, with a value of the right size.
         let mut keys = KeySet { own, ..KeySet::default() };
         let mut is_own = vec![false; existing.len()];
         for key in (0..own).map(client_key) {
-            let found = position(&key);
-            if let Ok(index) = found {
-                is_own[index] = true;
-            }
-            if found.is_err() || needs_resizing(world, &Key::new(&key)?, options.value_size) {
+            let Ok(index) = position(&key) else {
+                keys.to_preload.push(key);
+                continue;
+            };
+            is_own[index] = true;
+            if needs_resizing(world, &Key::new(&key)?, options.value_size) {
                 keys.to_preload.push(key);
             }
         }
+
         if reads_others {
             let others = existing.into_iter().zip(is_own).filter(|(_, is_own)| !is_own);
             keys.others = others.map(|(key, _)| key).collect();
@@ -88,6 +91,6 @@ fn needs_resizing(world: &World, key: &Key, size: usize) -> bool {
         return false;
     }
     let replicas = world.topology.replicas(key.token()).as_slice();
-    let value = replicas.iter().find_map(|node| world.stored_value(*node, key).ok()?);
+    let value = replicas.iter().find_map(|node| world.hosts.stored_value(*node, key).ok()?);
     value.is_some_and(|value| !is_padded_to(&value, size))
 }

@@ -46,7 +46,7 @@ fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
     };
 
     let value_bytes = (in_wal * BUFFER_OVERHEAD + cached + in_flight) * value_size;
-    let replicas = usize::from(world.config.replicas).min(world.nodes.len());
+    let replicas = usize::from(world.config.replicas).min(world.hosts.len());
     (value_bytes + keys * BYTES_PER_COPY) * replicas as f64
 }
 
@@ -67,7 +67,7 @@ fn max_rate(world: &World, options: &ClientsOptions) -> f64 {
     let rate = (clients / shortest).min(MAX_RATE as f64);
 
     let Some(capacity) = world.config.capacity else { return rate };
-    rate.min(world.nodes.len() as f64 / seconds(capacity.mean_cost(options.value_size)))
+    rate.min(world.hosts.len() as f64 / seconds(capacity.mean_cost(options.value_size)))
 }
 
 fn seconds(duration: Duration) -> f64 {

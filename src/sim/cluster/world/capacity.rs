@@ -25,7 +25,6 @@ use kvsim_core::types::{Duration, Epoch, NodeId, Time, named_enum};
 
 use super::World;
 use super::event::SimEvent;
-use super::host::Host;
 use super::observation::{LossCause, Sink};
 use super::queue::EventId;
 use crate::api::latency::exponential;
@@ -181,7 +180,7 @@ impl World {
         let identity = (envelope.from, id, envelope.kind(), request.epoch());
 
         let node = envelope.to;
-        let queue = &mut self.nodes.get_mut(&node)?.queue;
+        let queue = &mut self.hosts.get_mut(node)?.queue;
         self.queue_counts.arrived += 1;
         if queue.identities.contains(&identity) {
             self.queue_counts.copies += 1;
@@ -215,7 +214,7 @@ impl World {
         // Requests that were queued before the capacity was turned off are served at once.
         let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
         let now = self.now;
-        while let Some(queue) = self.nodes.get_mut(&node).map(|host| &mut host.queue)
+        while let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue)
             && let Some(request) = queue.waiting.pop_front()
         {
             let QueuedRequest { identity, arrived, began, number, .. } = request;
@@ -250,7 +249,7 @@ impl World {
 
     /// Gives the request in service to its node. Returns false if the node has it already.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
-        let service = self.nodes.get_mut(&node).and_then(|host| host.queue.in_service.as_mut());
+        let service = self.hosts.get_mut(node).and_then(|host| host.queue.in_service.as_mut());
         let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take())
         else {
             return false;
@@ -262,7 +261,7 @@ impl World {
 
     /// Ends the service of a request once its reply is paid, and begins the next.
     pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
-        let Some(queue) = self.nodes.get_mut(&node).map(|host| &mut host.queue) else { return };
+        let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue) else { return };
         let Some(service) = &mut queue.in_service else { return };
         if queue.free_at > self.now {
             service.timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
@@ -285,7 +284,7 @@ impl World {
             return Duration::ZERO;
         };
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
-        let Some(host) = self.nodes.get_mut(&envelope.from) else { return Duration::ZERO };
+        let Some(host) = self.hosts.get_mut(envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
             host.queue.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
             host.queue.reply_at = host.queue.free_at;
@@ -295,7 +294,7 @@ impl World {
 
     /// Loses the requests of a node whose process has ended.
     pub(super) fn empty_queue(&mut self, node: NodeId, sink: &mut impl Sink) {
-        let Some(host) = self.nodes.get_mut(&node) else { return };
+        let Some(host) = self.hosts.get_mut(node) else { return };
         let charged = host.queue.busy_time(self.now);
         let mut old =
             std::mem::replace(&mut host.queue, RequestQueue { charged, ..RequestQueue::default() });
@@ -312,7 +311,8 @@ impl World {
     /// Returns true if, at the time `since` or later, a node's queue has dropped a request other
     /// than a copy, or has held one for longer than [`MAX_DELAY`].
     pub(crate) fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
-        let Some(Host { queue, .. }) = self.nodes.get(&node) else { return false };
+        let Some(host) = self.hosts.get(node) else { return false };
+        let queue = &host.queue;
         // The request in service is the oldest.
         let is_late = queue
             .in_service
@@ -324,7 +324,8 @@ impl World {
     /// Returns the fates of all requests that have reached a queue.
     pub(crate) fn queue_counts(&self) -> QueueCounts {
         let mut queued = 0;
-        for Host { queue, .. } in self.nodes.values() {
+        for host in self.hosts.values() {
+            let queue = &host.queue;
             queued += queue.len() as u64;
             // A request in service counts as queued until its node has handled it.
             if queue.in_service.as_ref().is_some_and(|service| service.request.is_some()) {

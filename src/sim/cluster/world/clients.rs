@@ -8,8 +8,9 @@ use kvsim_core::node::ClientRequest;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Duration, Epoch, NodeId, Time};
 
+use super::BOOTED_BEFORE;
 use super::event::SimEvent;
-use super::{BOOTED_BEFORE, World};
+use super::queue::EventQueue;
 use crate::api::{OperationCounts, ValueSource};
 
 /// The number of operations that may wait for one coordinator at once. It bounds memory.
@@ -64,14 +65,12 @@ impl PendingClients {
             .filter(move |(_, client)| client.coordinator == node)
             .map(|(id, client)| (*id, client.started))
     }
-}
 
-impl World {
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
-    pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
-        for (id, started) in self.clients.coordinated_by(node) {
-            let deadline = started + self.clients.open[&id].timeout();
-            self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
+    pub(super) fn orphan(&self, node: NodeId, now: Time, queue: &mut EventQueue<SimEvent>) {
+        for (id, started) in self.coordinated_by(node) {
+            let deadline = started + self.open[&id].timeout();
+            queue.schedule(deadline.max(now), SimEvent::ClientTimeout(id));
         }
     }
 }

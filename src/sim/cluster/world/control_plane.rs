@@ -4,16 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kvsim_core::error::outcome;
-use kvsim_core::node::{self, MemberHealth, Rejection};
+use kvsim_core::node;
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::ring::Member;
-use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Key, NodeId};
 
 use super::World;
 use super::observation::{Observation, Sink};
-use crate::api::{Error, NodeState, RingReport};
+use crate::api::{NodeState, RingReport};
 
 impl World {
     /// Takes a topology that `node` has learned is committed.
@@ -40,19 +39,14 @@ impl World {
         sink.observe(self, Observation::TopologyChanged { node, before: &before });
     }
 
-    /// Returns true if the failure detector of `observer` considers `node` alive.
-    pub(crate) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
-        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
-    }
-
     /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid
     /// it from then on.
     pub(crate) fn is_known_to_hang(&self, node: NodeId) -> bool {
         if !self.faults.is_paused(node) {
             return false;
         }
-        let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
-        observers.all(|observer| !self.is_believed_alive(*observer, node))
+        let mut observers = self.hosts.ids().filter(|observer| self.is_responsive(**observer));
+        observers.all(|observer| !self.hosts.is_believed_alive(*observer, node))
     }
 
     /// Returns true if `node` keeps a `key` that it has just confirmed.
@@ -62,44 +56,24 @@ impl World {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
     }
 
-    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
-    pub(crate) fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
-        self.topology_at(node).is_some_and(|topology| {
-            matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
-                && topology.is_replica(node, key.token())
-                && !topology.ring().owners(key.token()).contains(node)
-        })
-    }
-
-    /// Returns the topology that `node` has adopted.
-    pub(crate) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
-        Some(self.process(node)?.replica().topology())
-    }
-
-    pub(crate) fn is_ready_to_lead(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
-    }
-
     /// Returns true if a leader runs no change, and has the newest topology. Without that it has
     /// been deposed.
     pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
-        let Some(agent) = self.agent(leader) else { return false };
+        let Some(agent) = self.hosts.agent(leader) else { return false };
         agent.change().is_none() && agent.election().committed().epoch() == self.topology.epoch()
     }
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
     pub(crate) fn ready_leader(&self) -> Option<NodeId> {
-        let ready = self.ever_elected.iter().copied().filter(|node| self.is_ready_to_lead(*node));
-        ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
+        let ready =
+            self.ever_elected.iter().copied().filter(|node| self.hosts.is_ready_to_lead(*node));
+        ready
+            .filter(|node| !self.faults.is_paused(*node))
+            .max_by_key(|node| self.hosts.term_of(*node))
     }
 
     pub(crate) fn leader_agent(&self) -> Option<&Agent> {
-        self.agent(self.ready_leader()?)
-    }
-
-    /// Returns the current term of a node, or 0 if it is down.
-    pub(crate) fn term_of(&self, node: NodeId) -> u64 {
-        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
+        self.hosts.agent(self.ready_leader()?)
     }
 
     /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is
@@ -111,43 +85,17 @@ impl World {
     /// Like [`World::missing_voters`], for any set of voters.
     pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
         node::missing_voters(voters, |voter| {
-            self.is_responsive(voter) && !self.has_lost_vote(voter)
+            self.is_responsive(voter) && !self.hosts.has_lost_vote(voter)
         })
-    }
-
-    /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
-    pub(crate) fn given_up(&self) -> Vec<String> {
-        self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
     }
 
     /// Returns true if the log of a member that is up has the current topology on its disk.
     pub(crate) fn is_topology_durable(&self) -> bool {
         self.ring_members().iter().any(|member| {
-            let Some(process) = self.process(member.id) else { return false };
+            let Some(process) = self.hosts.process(member.id) else { return false };
             let replica = process.replica();
             replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch()
         })
-    }
-
-    /// Returns the health of a member. The operator sees its true state, so it is never only
-    /// suspected.
-    pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
-        MemberHealth {
-            is_up: !self.is_down(id),
-            is_suspect: false,
-            has_lost_vote: self.has_lost_vote(id),
-        }
-    }
-
-    /// Returns the error for a command that the rules of administration refuse.
-    pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
-        outcome::rejected(rejection, &|node| self.label(node))
-    }
-
-    /// Returns true if a node is up but neither votes nor serves, because it has lost synced
-    /// records.
-    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
     }
 
     /// Returns the current ring: each member's share, and every token. O(tokens).
@@ -162,10 +110,10 @@ impl World {
 
     /// Returns a node's state. If several apply, it returns the worst.
     pub(crate) fn state(&self, id: NodeId) -> NodeState {
-        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else {
+        let Some(host) = self.hosts.get(id).filter(|host| host.process.is_some()) else {
             return NodeState::Down;
         };
-        if let Some(error) = self.wal_error(id) {
+        if let Some(error) = self.hosts.wal_error(id) {
             return NodeState::from_failed_log(&error);
         }
         if self.faults.is_paused(id) {

@@ -8,11 +8,9 @@
 //! process ends. Until then the node must keep everything that it has confirmed, and the checks for
 //! that stay enabled.
 
-use std::any::Any;
 use std::fmt;
 
-use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
-use kvsim_core::storage::record::FRAME_BYTES;
+use kvsim_core::storage::disk::{FaultyDisk, ReadFault, SyncFault};
 use kvsim_core::types::NodeId;
 
 use super::World;
@@ -71,7 +69,7 @@ impl World {
         failure: DiskFailure,
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
-        let id = self.find(label)?;
+        let id = self.hosts.find(label)?;
         self.set_disk(label, Some(DiskFault::Failing), sink)?;
         self.faults.disk_failures.insert(id, failure);
         self.apply_disk_fault(id);
@@ -80,27 +78,16 @@ impl World {
 
     /// Implements [`Rig::rot_record`](crate::cluster::Rig::rot_record).
     pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
-        let id = self.find_running(label)?;
-        let Some(store) = self.store(id) else { return Ok(()) };
+        let id = self.hosts.find_running(label)?;
+        let Some(store) = self.hosts.store(id) else { return Ok(()) };
         let mut ends: Vec<_> =
-            self.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
+            self.hosts.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
         ends.extend(store.ballot_end());
-        ends.retain(|(file, end)| self.dir.synced(label, file) >= Some(*end));
 
-        while !ends.is_empty() {
-            let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
-            // No record is shorter than its frame.
-            let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
-            let bit = self.crash_rng.below(8);
-            // Damage to the records of the last sync looks like a torn tail, and is outside the
-            // fault contract.
-            if self.dir.would_notice(label, &file, offset, bit) {
-                self.dir.disk_of(label).set_rot(&file, offset, bit);
-                self.faults.rotten.insert(id);
-                self.expose_reads(id, false);
-                self.note_fault(Some(id), "rotten record", 0, None, true, sink);
-                break;
-            }
+        if self.dir.rot_record(label, ends) {
+            self.faults.rotten.insert(id);
+            self.expose_reads(id, false);
+            self.note_fault(Some(id), "rotten record", 0, None, true, sink);
         }
         Ok(())
     }
@@ -109,7 +96,7 @@ impl World {
     /// that file.
     pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
         if self.faults.rotten.remove(&id) {
-            self.dir.disk_of(&self.label(id)).take_rot()
+            self.dir.disk_of(&self.hosts.label(id)).take_rot()
         } else {
             None
         }
@@ -118,19 +105,8 @@ impl World {
     /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are
     /// meant to be over.
     pub(super) fn end_unnoticed_rot(&mut self) {
-        for id in self.ids_where(|id, _| self.is_readable(id)) {
+        for id in self.hosts.ids_where(|id, _| self.hosts.is_readable(id)) {
             self.take_rot(id);
-        }
-    }
-
-    /// Undoes some of the unsynced changes in the directory of a node that has lost power, if that
-    /// fault is on.
-    pub(super) fn lose_unsynced_names(&mut self, label: &str) {
-        let disk: &dyn Any = &*self.dir.directory.disk;
-        if let Some(lost) = &mut self.faults.lost_names
-            && let Some(memory) = disk.downcast_ref::<MemoryDisk>()
-        {
-            *lost += memory.lose_unsynced_names(label, &mut || self.crash_rng.below(2) == 0);
         }
     }
 
@@ -146,7 +122,7 @@ impl World {
     #[cold]
     fn expose_faulty_reads(&mut self, id: NodeId, are_exposed: bool) {
         if self.faults.disk_failures.contains_key(&id) || self.faults.rotten.contains(&id) {
-            self.dir.disk_of(&self.label(id)).hide_read_faults(!are_exposed);
+            self.dir.disk_of(&self.hosts.label(id)).hide_read_faults(!are_exposed);
         }
     }
 }

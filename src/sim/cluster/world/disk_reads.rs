@@ -27,7 +27,7 @@ impl World {
             return;
         };
         let node = envelope.to;
-        let Some(store) = self.store(node) else { return };
+        let Some(store) = self.hosts.store(node) else { return };
         let source = if store.cached(key).is_some() {
             ValueSource::Cache
         } else if store.has_value(key) {
@@ -38,7 +38,7 @@ impl World {
 
         if source == ValueSource::Disk {
             let ends = self.start_disk_io(node, self.config.miss_cost);
-            if let Some(process) = self.process_mut(node) {
+            if let Some(process) = self.hosts.process_mut(node) {
                 process.disk_reads.insert(key.token(), ends);
             }
         }
@@ -56,7 +56,7 @@ impl World {
     #[inline]
     pub(super) fn repeats_waiting_get(&self, envelope: &Envelope) -> bool {
         let Body::Request(Request::Get { .. }) = envelope.body else { return false };
-        let Some(process) = self.process(envelope.to) else { return false };
+        let Some(process) = self.hosts.process(envelope.to) else { return false };
         let get = (envelope.from, without_send_time(envelope.request_id));
         process.waiting_gets.get(&get).is_some_and(|ends| *ends >= self.now)
     }
@@ -66,7 +66,7 @@ impl World {
     pub(super) fn hold_reply(&mut self, envelope: &Envelope) -> Option<Time> {
         let ends = self.poll_disk_read(envelope)?;
         let get = (envelope.to, without_send_time(envelope.request_id));
-        self.process_mut(envelope.from)?.waiting_gets.insert(get, ends);
+        self.hosts.process_mut(envelope.from)?.waiting_gets.insert(get, ends);
         Some(ends)
     }
 
@@ -74,7 +74,7 @@ impl World {
     pub(super) fn release_reply(&mut self, reply: &Envelope) {
         // Forget the read. If a later miss has begun another, this reply does not wait for that.
         self.poll_disk_read(reply);
-        if let Some(process) = self.process_mut(reply.from) {
+        if let Some(process) = self.hosts.process_mut(reply.from) {
             process.waiting_gets.remove(&(reply.to, without_send_time(reply.request_id)));
         }
     }
@@ -88,7 +88,7 @@ impl World {
     fn poll_disk_read(&mut self, envelope: &Envelope) -> Option<Time> {
         let Body::Answer(Ok(Reply::Value { token, .. })) = envelope.body else { return None };
         let now = self.now;
-        let reads = &mut self.process_mut(envelope.from)?.disk_reads;
+        let reads = &mut self.hosts.process_mut(envelope.from)?.disk_reads;
         let ends = *reads.get(&token)?;
         if ends > now {
             return Some(ends);

@@ -1,20 +1,17 @@
 //! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects
 //! its faults.
 
+mod damage;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::cache::CacheLimit;
-use kvsim_core::storage::directory::{
-    ClockKind, Directory, Manifest, Note, WalSummary, wal_identity,
-};
-use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk};
+use kvsim_core::storage::directory::{ClockKind, Directory, Manifest, Note, wal_identity};
+use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
-use kvsim_core::storage::wal::WalOptions;
-use kvsim_core::types::rng::RngStreams;
+use kvsim_core::types::rng::{Rng, RngStreams};
 
-use super::World;
 use crate::api::Error;
 use crate::cluster::{Backing, ClusterConfig};
 
@@ -27,6 +24,10 @@ pub(crate) struct ClusterDir {
     disks: BTreeMap<String, Arc<FaultyDisk>>,
     /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
+    /// The number of directory changes that power losses have undone; `None` while they undo none.
+    lost_names: Option<u64>,
+    /// Draws the damage that power losses and bit rot do.
+    crash_rng: Rng,
 }
 
 impl ClusterConfig {
@@ -34,19 +35,6 @@ impl ClusterConfig {
     /// because the same seed must print the same bytes.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
         wal_identity(uid_of_seed(self.seed), label).uid
-    }
-}
-
-impl World {
-    pub(crate) fn store_options(&self) -> StoreOptions {
-        let wal = WalOptions {
-            sync: self.config.sync,
-            segment_bytes: self.test_options.segment_bytes,
-            recover_prefix: self.config.recover_prefix,
-            ..WalOptions::default()
-        };
-        let cache = CacheLimit::Entries(self.config.cache_entries);
-        StoreOptions { wal, cache, shards: self.test_options.table_shards }
     }
 }
 
@@ -80,10 +68,15 @@ impl ClusterDir {
         };
         config.replicas = directory.format.replicas;
         config.vnodes = directory.format.vnodes;
-        Ok((
-            ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() },
-            labels,
-        ))
+
+        let dir = ClusterDir {
+            directory,
+            disks: BTreeMap::new(),
+            power_losses: BTreeMap::new(),
+            lost_names: None,
+            crash_rng: RngStreams::new(config.seed).stream("crash"),
+        };
+        Ok((dir, labels))
     }
 
     /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
@@ -139,7 +132,7 @@ impl ClusterDir {
 
     /// Gives a node's machine a new boot id, durably, because the node may restart in another
     /// session.
-    pub(crate) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
+    fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
         let count = self.power_losses.entry(label.to_owned()).or_default();
         // The count was read from a file, so it may be any number.
         *count = count.wrapping_add(1);
@@ -168,23 +161,6 @@ impl ClusterDir {
     /// Returns the number of bytes of a node's file that would survive a power loss.
     pub(crate) fn synced(&self, label: &str, file: &str) -> Option<u64> {
         self.disks.get(label)?.synced(file).ok()
-    }
-
-    /// Returns true if every later start of a node would notice that this bit of a synced record is
-    /// flipped.
-    pub(crate) fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
-        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else {
-            return false;
-        };
-        if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
-            return false;
-        }
-        let wal = WalSummary::read(
-            Arc::new(image),
-            self.directory.wal_identity(label),
-            WalOptions::default(),
-        );
-        wal.is_err_and(|error| error.is_damage())
     }
 
     /// Returns the store that a node would recover if it lost power now, or `None` if it would
@@ -227,17 +203,4 @@ pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
     format!(
         "{label} has left, but its files could not be removed (the next start tries again): {why}"
     )
-}
-
-/// Flips one bit of the byte at `offset`, which must be inside the file.
-pub(super) fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
-    let mut rest = vec![0; (file.size()? - offset) as usize];
-    file.read_at(offset, &mut rest)?;
-    rest[0] ^= 1 << bit;
-
-    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is
-    // appended again.
-    file.truncate(offset)?;
-    file.append(&rest)?;
-    file.sync()
 }

@@ -13,9 +13,10 @@
 //! - [`Trap`]: one chosen message is lost, delayed, held or repeated, or its node is killed; or a
 //!   node dies before an fsync.
 //!
-//! This file keeps track of the faults. The [network](crate::cluster::world::network) and each
-//! node's [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carry them out. Slowness, skew and
-//! disk faults belong to the host and outlive its process; a pause ends with the process.
+//! The [`Network`] keeps the faults that affect all nodes, and [`Faults`] keeps those of single
+//! nodes. A node's [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carries out its disk
+//! faults. Slowness, skew and disk faults belong to the host and outlive its process; a pause ends
+//! with the process.
 //!
 //! Caveat: a WAL stopped by a disk fault stays stopped until its node restarts, because a later
 //! success proves nothing.
@@ -32,6 +33,8 @@ use super::World;
 use super::capacity::Capacity;
 use super::disk_faults::DiskFailure;
 use super::event::SimEvent;
+use super::hosts::Hosts;
+use super::network::{Network, partition_fault};
 use super::observation::{FaultUnit, LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect, TrapEvent, TrapFate};
 use crate::api::latency::Latency;
@@ -47,14 +50,9 @@ const MAX_WAITING: usize = 10_000;
 /// for long.
 const AMPLE_CAPACITY: u64 = 20_000;
 
-/// The faults that are on.
+/// The faults of single nodes, and what past faults have left behind.
 #[derive(Debug, Default)]
-pub(crate) struct Faults {
-    /// The partitions as they were given. [`World::with_other_side`] completes those with one side.
-    partitions: Vec<Partition>,
-    drop_percent: f64,
-    duplicate_percent: f64,
-    latency: Option<Latency>,
+pub struct Faults {
     slow: BTreeMap<NodeId, f64>,
     /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
@@ -64,15 +62,12 @@ pub(crate) struct Faults {
     /// The time at which no version or clock is ahead any more because of a skew that has ended.
     pub(crate) skew_outlived: Time,
     /// The last time at which a clock was set back.
-    pub(crate) clock_set_back: Time,
+    pub clock_set_back: Time,
     disks: BTreeMap<NodeId, DiskFault>,
     /// The failing disks that do not simply fail every sync.
-    pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
+    pub(super) disk_failures: BTreeMap<NodeId, DiskFailure>,
     /// The running nodes under which a record has rotted.
-    pub(crate) rotten: BTreeSet<NodeId>,
-    /// The number of changes of directories that power losses have taken; `None` while they take
-    /// none.
-    pub(crate) lost_names: Option<u64>,
+    pub(super) rotten: BTreeSet<NodeId>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
     kills: BTreeMap<NodeId, (KillStage, bool)>,
@@ -80,14 +75,14 @@ pub(crate) struct Faults {
     /// The messages that traps hold back. A trap adds at most one.
     held: Vec<HeldMessage>,
     /// The number of those that their receivers' next terms have released.
-    pub(crate) released_by_term: u64,
+    pub released_by_term: u64,
     /// The last time at which a fault began or ended.
     changed: Time,
     /// The end of the last commit or read that a slow disk began. Healing the disk does not shorten
     /// it.
     pub(crate) slow_until: Time,
     /// The last time at which a process started or ended, or the voters changed.
-    pub(crate) last_disruption: Time,
+    pub last_disruption: Time,
 }
 
 /// The events that wait for a paused process.
@@ -109,21 +104,35 @@ struct HeldMessage {
 
 impl Faults {
     /// Returns true if [`World::faults`] would list none. It does not allocate.
-    pub(crate) fn are_off(&self) -> bool {
-        self.delay_nothing()
-            && self.duplicate_percent == 0.0
+    pub fn are_off(&self, network: &Network) -> bool {
+        self.delay_nothing(network)
+            && !network.has_duplicates()
             && self.skew.is_empty()
             && self.kills.is_empty()
     }
 
     /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that
     /// are yet to come do not.
-    pub(crate) fn delay_nothing(&self) -> bool {
+    pub fn delay_nothing(&self, network: &Network) -> bool {
         let are_disks_sound = self.disks.is_empty() && self.rotten.is_empty();
-        self.is_network_reliable()
-            && self.slow.is_empty()
-            && are_disks_sound
-            && self.paused.is_empty()
+        network.is_reliable() && self.slow.is_empty() && are_disks_sound && self.paused.is_empty()
+    }
+
+    /// Returns the faults of one node.
+    pub fn of_node(&self, id: NodeId, hosts: &Hosts) -> Vec<Fault> {
+        let node = || hosts.label(id);
+
+        let pause = self.paused.get(&id).map(|_| Fault::Pause { node: node() });
+        let slow = self.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
+        let skew = self.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
+        let disk =
+            self.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
+        let kill = self.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill {
+            node: node(),
+            at,
+            power_loss,
+        });
+        [pause, slow, skew, disk, kill].into_iter().flatten().collect()
     }
 
     /// Like [`Faults::delay_nothing`], for the faults of one node.
@@ -135,8 +144,14 @@ impl Faults {
         self.disks.contains_key(&id)
     }
 
-    pub(super) fn is_network_reliable(&self) -> bool {
-        self.partitions.is_empty() && self.drop_percent == 0.0 && self.latency.is_none()
+    /// Returns a disk's failure mode, or `None` if it is healthy or fails every fsync.
+    pub fn disk_failure(&self, id: NodeId) -> Option<DiskFailure> {
+        self.disk_failures.get(&id).copied()
+    }
+
+    /// Returns true if a record has suffered bit rot during the node's current process.
+    pub fn has_rotten_record(&self, id: NodeId) -> bool {
+        self.rotten.contains(&id)
     }
 
     /// Returns how far the clock of a node is ahead, in microseconds.
@@ -188,10 +203,6 @@ impl Faults {
             .chain(self.held.iter().map(|held| &held.arrival))
     }
 
-    pub(crate) fn is_partitioned(&self) -> bool {
-        !self.partitions.is_empty()
-    }
-
     /// Removes the scheduled kill of a node. If it had one, returns whether it is a power loss.
     pub(crate) fn take_kill(&mut self, node: NodeId) -> Option<bool> {
         self.kills.remove(&node).map(|(_, power_loss)| power_loss)
@@ -211,101 +222,53 @@ impl World {
         for side in sides {
             let nodes = side
                 .iter()
-                .map(|label| self.find(label))
+                .map(|label| self.hosts.find(label))
                 .collect::<Result<BTreeSet<NodeId>, _>>()?;
             if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
-                return Err(Error::TwoSides { label: self.label(*twice) });
+                return Err(Error::TwoSides { label: self.hosts.label(*twice) });
             }
             partition.sides.push(nodes);
         }
 
-        let complete = self.with_other_side(&partition);
-        if !self.faults.partitions.contains(&partition) {
-            self.faults.partitions.push(partition);
-        }
+        let complete = self.network.partition(partition, &self.hosts);
         self.faults.changed = self.now;
-        self.update_cuts();
         sink.observe(self, Observation::Partitioned(&complete));
 
-        let bystanders = self.labels_of(self.nodes.keys().filter(|id| !complete.contains(**id)));
-        Ok(FaultReport { bystanders, ..self.fault_report(self.partition_fault(&complete), true) })
-    }
-
-    /// Cuts the links between the sides of each partition. A new host may add links to cut.
-    pub(super) fn update_cuts(&mut self) {
-        let partitions: Vec<Partition> = self.partitions().collect();
-        self.network.cuts = partitions.iter().flat_map(Partition::cuts).collect();
-    }
-
-    /// Returns a note if a partition does not affect the node `id`.
-    pub(crate) fn bystander_note(&self, id: NodeId) -> Option<String> {
-        let partition = self.partitions().find(|partition| !partition.contains(id))?;
-        let fault = self.partition_fault(&partition);
-        Some(format!("{} can talk to all sides of `{fault}`", self.label(id)))
-    }
-
-    /// Returns the active partitions, with all their sides.
-    fn partitions(&self) -> impl Iterator<Item = Partition> {
-        self.faults.partitions.iter().map(|partition| self.with_other_side(partition))
-    }
-
-    /// Completes a partition that has one side: the other side is the rest of the current cluster.
-    fn with_other_side(&self, partition: &Partition) -> Partition {
-        let mut complete = partition.clone();
-        if let [side] = &partition.sides[..] {
-            let rest = self.nodes.keys().copied().filter(|id| !side.contains(id));
-            complete.sides.push(rest.collect());
-            complete.sides.retain(|side| !side.is_empty());
-        }
-        complete
+        let bystanders =
+            self.hosts.labels_of(self.hosts.ids().filter(|id| !complete.contains(**id)));
+        let fault = partition_fault(&complete, &self.hosts);
+        Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
     /// Implements [`Cluster::drop_messages`](crate::cluster::Cluster::drop_messages).
     pub(crate) fn drop_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
-        self.faults.drop_percent = percent;
-        self.network.drop.probability = percent / 100.0;
-        self.note_fault(
-            None,
-            "drop",
-            millionths(percent / 100.0),
-            Some(FaultUnit::Probability),
-            percent > 0.0,
-            sink,
-        );
-        self.fault_report(Fault::Drop { percent }, percent > 0.0)
+        let is_on = percent > 0.0;
+        self.network.set_drop(percent);
+        let amount = millionths(percent / 100.0);
+        self.note_fault(None, "drop", amount, Some(FaultUnit::Probability), is_on, sink);
+        self.fault_report(Fault::Drop { percent }, is_on)
     }
 
     /// Delivers `percent` of all messages twice; 0 ends the fault.
     pub(crate) fn duplicate_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
-        self.faults.duplicate_percent = percent;
-        self.network.duplicate.probability = percent / 100.0;
-        self.note_fault(
-            None,
-            "duplicate",
-            millionths(percent / 100.0),
-            Some(FaultUnit::Probability),
-            percent > 0.0,
-            sink,
-        );
-        self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
+        let is_on = percent > 0.0;
+        self.network.set_duplicate(percent);
+        let amount = millionths(percent / 100.0);
+        self.note_fault(None, "duplicate", amount, Some(FaultUnit::Probability), is_on, sink);
+        self.fault_report(Fault::Duplicate { percent }, is_on)
     }
 
     /// Implements [`Rig::corrupt_gossip`](crate::cluster::Rig::corrupt_gossip).
     pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
-        self.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
+        self.network.set_corrupt(percent);
         self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
     }
 
     /// Replaces the latency of messages.
     pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
-        self.override_latency(Some(latency.clone()), sink);
+        self.network.set_latency(Some(latency.clone()));
+        self.note_fault(None, "latency", 0, None, true, sink);
         self.fault_report(Fault::Latency(latency), true)
-    }
-
-    fn override_latency(&mut self, latency: Option<Latency>, sink: &mut impl Sink) {
-        self.network.set_latency(latency.clone());
-        self.faults.latency = latency;
-        self.note_fault(None, "latency", 0, None, self.faults.latency.is_some(), sink);
     }
 
     /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
@@ -317,7 +280,7 @@ impl World {
     ) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
         // The fault outlives the process, so it can be ended while the node is down.
-        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        let id = if is_on { self.hosts.find_running(label) } else { self.hosts.find(label) }?;
 
         set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
         self.network.set_slow(id, factor);
@@ -337,7 +300,7 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let is_on = us != 0;
-        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        let id = if is_on { self.hosts.find_running(label) } else { self.hosts.find(label) }?;
         self.set_clock(id, us, sink);
         let note = if is_on { self.stopped_clock_note(id) } else { self.future_versions_note() };
         Ok(FaultReport {
@@ -372,7 +335,7 @@ impl World {
 
     /// Implements [`Rig::skew_all`](crate::cluster::Rig::skew_all).
     pub(crate) fn skew_all(&mut self, us: i64, sink: &mut impl Sink) {
-        for id in self.ids_where(|_, _| true) {
+        for id in self.hosts.ids_where(|_, _| true) {
             self.set_clock(id, us, sink);
         }
     }
@@ -405,10 +368,10 @@ impl World {
         fault: Option<DiskFault>,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
-        let id = self.find(label)?;
+        let id = self.hosts.find(label)?;
         let is_on = fault.is_some();
         set_or_remove(&mut self.faults.disks, id, fault);
-        if let Some(host) = self.nodes.get_mut(&id) {
+        if let Some(host) = self.hosts.get_mut(id) {
             host.had_disk_fault |= is_on;
         }
         self.faults.disk_failures.remove(&id);
@@ -431,7 +394,7 @@ impl World {
 
     /// Passes a node's disk fault to its disk wrapper.
     pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
-        let disk = self.dir.disk_of(&self.label(id));
+        let disk = self.dir.disk_of(&self.hosts.label(id));
         disk.clear_faults();
         if let Some(failure) = self.faults.disk_failures.get(&id) {
             return failure.apply(&disk);
@@ -450,14 +413,14 @@ impl World {
         label: &str,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
-        let id = self.find_running(label)?;
+        let id = self.hosts.find_running(label)?;
         if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
 
         self.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", 0, None, true, sink);
-        self.orphan_clients_of(id);
+        self.clients.orphan(id, self.now, &mut self.queue);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
     }
 
@@ -468,7 +431,7 @@ impl World {
         label: &str,
         sink: &mut impl Sink,
     ) -> Result<(FaultReport, Vec<SimEvent>), Error> {
-        let id = self.find_running(label)?;
+        let id = self.hosts.find_running(label)?;
         let inbox =
             self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
@@ -530,7 +493,7 @@ impl World {
         power_loss: bool,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
-        let id = self.find_running(label)?;
+        let id = self.hosts.find_running(label)?;
         self.faults.kills.insert(id, (at, power_loss));
         self.note_fault(Some(id), at.description(), 0, None, true, sink);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
@@ -548,7 +511,7 @@ impl World {
 
     /// Implements [`Rig::set_trap`](crate::cluster::Rig::set_trap).
     pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
-        let node = self.find(&trap.node)?;
+        let node = self.hosts.find(&trap.node)?;
         self.faults.traps.retain(|(at, set)| (*at, set.event) != (node, trap.event));
         self.faults.traps.push((node, trap));
         Ok(())
@@ -571,7 +534,7 @@ impl World {
             TrapEffect::Lose => TrapFate::Lost,
             TrapEffect::Delay(more) => TrapFate::Arrives(delay + more),
             // A node that is down has no term.
-            TrapEffect::Hold(_) if self.is_down(envelope.to) => TrapFate::Arrives(delay),
+            TrapEffect::Hold(_) if self.hosts.is_down(envelope.to) => TrapFate::Arrives(delay),
             TrapEffect::Hold(more) => TrapFate::Held(more),
             TrapEffect::Repeat(more) => {
                 self.network.count_duplicate();
@@ -601,7 +564,7 @@ impl World {
 
     /// Keeps the `arrival` of a message until `delay` after its receiver has entered a later term.
     pub(super) fn hold(&mut self, receiver: NodeId, delay: Duration, arrival: SimEvent) {
-        let term = self.term_of(receiver);
+        let term = self.hosts.term_of(receiver);
         self.faults.held.push(HeldMessage { receiver, term, delay, arrival });
     }
 
@@ -610,7 +573,7 @@ impl World {
     pub(super) fn release_in_new_term(&mut self, id: NodeId) {
         // This runs after every step of a node, and usually no message is held.
         if !self.faults.held.is_empty() {
-            let term = self.term_of(id);
+            let term = self.hosts.term_of(id);
             self.faults.released_by_term +=
                 self.release(|held| held.receiver == id && held.term < term);
         }
@@ -664,13 +627,6 @@ impl World {
         Some((node, trap))
     }
 
-    /// Returns true if a sprung trap has yet to kill or restart its node.
-    pub(crate) fn is_trap_pending(&self) -> bool {
-        self.queue
-            .iter()
-            .any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
-    }
-
     /// Implements [`Rig::end_campaign_faults`](crate::cluster::Rig::end_campaign_faults).
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
@@ -678,7 +634,7 @@ impl World {
         self.test_options.rare_branches = false;
         // Overload ends like any other fault. Requests still pass through the queues.
         self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
-        for node in self.nodes.values_mut().filter_map(|host| host.node_mut()) {
+        for node in self.hosts.nodes_mut() {
             node.set_rare_branches(false);
         }
         self.end_unnoticed_rot();
@@ -689,20 +645,22 @@ impl World {
     pub(crate) fn end_fault(&mut self, fault: &Fault, sink: &mut impl Sink) {
         match fault {
             Fault::Partition { .. } => {
-                self.faults.partitions.clear();
-                self.network.cuts.clear();
+                self.network.end_partitions();
                 self.note_fault(None, "partition", 0, None, false, sink);
             }
             Fault::Drop { .. } => drop(self.drop_messages(0.0, sink)),
             Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0, sink)),
-            Fault::Latency(_) => self.override_latency(None, sink),
+            Fault::Latency(_) => {
+                self.network.set_latency(None);
+                self.note_fault(None, "latency", 0, None, false, sink);
+            }
             // These calls cannot fail: the faults of their nodes were just listed.
             Fault::Slow { node, .. } => drop(self.slow(node, 1.0, sink)),
             Fault::Skew { node, .. } => drop(self.skew(node, 0, sink)),
             Fault::Disk { node, .. } => drop(self.set_disk(node, None, sink)),
             Fault::Pause { .. } => {}
             Fault::ScheduledKill { node, at, .. } => {
-                let Ok(id) = self.find(node) else { return };
+                let Ok(id) = self.hosts.find(node) else { return };
                 self.faults.kills.remove(&id);
                 self.note_fault(Some(id), at.description(), 0, None, false, sink);
             }
@@ -750,8 +708,8 @@ impl World {
 
     /// Returns a note on what the faults of a node have left behind on its disk.
     pub(crate) fn disk_note(&self, id: NodeId) -> Option<String> {
-        let label = self.label(id);
-        if self.wal_error(id).is_some() {
+        let label = self.hosts.label(id);
+        if self.hosts.wal_error(id).is_some() {
             return Some(format!(
                 "the log of {label} accepts no writes until you run `restart {label}`"
             ));
@@ -768,20 +726,8 @@ impl World {
 
     /// Returns the active faults: network faults first, then each node's.
     pub fn faults(&self) -> Vec<Fault> {
-        let on = &self.faults;
-        let mut faults: Vec<Fault> =
-            self.partitions().map(|partition| self.partition_fault(&partition)).collect();
-        if on.drop_percent > 0.0 {
-            faults.push(Fault::Drop { percent: on.drop_percent });
-        }
-        if on.duplicate_percent > 0.0 {
-            faults.push(Fault::Duplicate { percent: on.duplicate_percent });
-        }
-        if let Some(latency) = &on.latency {
-            faults.push(Fault::Latency(latency.clone()));
-        }
-
-        faults.extend(self.nodes.keys().flat_map(|id| self.faults_of(*id)));
+        let mut faults = self.network.faults(&self.hosts);
+        faults.extend(self.hosts.ids().flat_map(|id| self.faults.of_node(*id, &self.hosts)));
         faults
     }
 
@@ -789,31 +735,18 @@ impl World {
     /// ring change.
     pub(crate) fn disturbances(&self) -> Vec<String> {
         let faults = self.faults().into_iter().map(|fault| fault.to_string());
-        let down = self.down_nodes().into_iter().map(|node| format!("{node} down"));
-        faults.chain(down).chain(self.topology.stage().map(|_| "ring change".to_owned())).collect()
-    }
-
-    /// Returns the faults of one node.
-    pub(crate) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
-        let on = &self.faults;
-        let node = || self.label(id);
-
-        let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
-        let slow = on.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
-        let skew = on.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
-        let disk = on.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
-        let kill = on.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill {
-            node: node(),
-            at,
-            power_loss,
-        });
-        [pause, slow, skew, disk, kill].into_iter().flatten().collect()
+        let down = self.hosts.down_nodes().into_iter().map(|node| format!("{node} down"));
+        let mut disturbances: Vec<String> = faults.chain(down).collect();
+        if self.topology.stage().is_some() {
+            disturbances.push("ring change".to_owned());
+        }
+        disturbances
     }
 
     /// Returns the time since which the network has been reliable and no slow commit has run;
     /// `None` during a fault.
     pub(crate) fn network_sound_since(&self) -> Option<Time> {
-        let is_sound = self.faults.is_network_reliable() && self.network.corrupt.probability <= 0.0;
+        let is_sound = self.network.is_reliable() && self.network.damage_rate() <= 0.0;
         is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
     }
 
@@ -822,13 +755,6 @@ impl World {
         // The range starts at (0, 0) and only grows, so its upper end is never negative.
         let (_, highest) = self.faults.skew_range;
         self.now + Duration::from_micros(highest.unsigned_abs())
-    }
-
-    fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
-        Fault::Partition {
-            sides: sides.iter().map(|side| self.labels_of(side)).collect(),
-            is_one_way: *is_one_way,
-        }
     }
 }
 

@@ -2,63 +2,52 @@
 //!
 //! Reads bypass the node's disk wrapper, so they hit no injected faults and force no flush.
 
-use kvsim_core::storage::wal::{WalFollower, WalIdentity, WalRecovery};
-use kvsim_core::types::NodeId;
+use kvsim_core::storage::wal::{WalFollower, WalRecovery};
+use kvsim_core::types::Time;
 
-use super::World;
+use super::disks::ClusterDir;
 use super::host::{CrashedWal, Host};
 use super::observation::Crash;
 
-impl World {
-    /// Returns the name and the identifier of a host's log.
-    pub(crate) fn wal_identity(&self, host: &Host) -> WalIdentity {
-        self.dir.directory.wal_identity(&host.label)
-    }
-
+impl ClusterDir {
     /// Returns the last sequence number that is certain to survive a power loss. `follower` has
     /// read the host's log.
     pub(crate) fn synced_sequence(&self, host: &Host, follower: &WalFollower) -> u64 {
         match &host.process {
             Some(process) => process.replica().store().synced_sequence(),
-            None => {
-                follower.last_within(&*self.dir.disk(), |file| self.dir.synced(&host.label, file))
-            }
+            None => follower.last_within(&*self.disk(), |file| self.synced(&host.label, file)),
         }
     }
+}
 
+impl Host {
     /// Remembers the end of the log of a node that is about to crash.
-    pub(super) fn remember_log(&mut self, id: NodeId, crash: Crash) {
-        let (Some(host), Some(store)) = (self.nodes.get(&id), self.store(id)) else { return };
+    pub(super) fn remember_log(&mut self, crash: Crash, now: Time, dir: &ClusterDir) {
+        let Some(process) = &self.process else { return };
+        let store = process.replica().store();
         let progress = store.wal_progress();
 
         let is_power_loss = crash == Crash::PowerLoss;
         let mut records = Vec::new();
         // A kill leaves the files as they are.
         if is_power_loss && progress.synced < progress.written {
-            records.extend(
-                WalFollower::default()
-                    .read(&*self.dir.disk(), &self.wal_identity(host), MAX_RECORDS)
-                    .last,
-            );
+            let identity = dir.directory.wal_identity(&self.label);
+            let written = WalFollower::default().read(&*dir.disk(), &identity, MAX_RECORDS);
+            records.extend(written.last);
         }
         records.extend(store.staged_records());
         records.drain(..records.len().saturating_sub(MAX_RECORDS));
 
-        let crashed = CrashedWal {
-            at: self.now,
+        self.crashed_log = Some(CrashedWal {
+            at: now,
             is_power_loss,
             appended: progress.appended,
             records,
             recovered: None,
-        };
-        if let Some(host) = self.nodes.get_mut(&id) {
-            host.crashed_log = Some(crashed);
-            host.torn = None;
-        }
+        });
+        self.torn = None;
     }
-}
 
-impl Host {
     /// Notes what a start has found in the log.
     pub(super) fn note_recovery(&mut self, log: &WalRecovery) {
         self.torn = log.torn;

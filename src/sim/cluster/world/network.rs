@@ -11,10 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::types::rng::{Rng, RngStreams};
-use kvsim_core::types::{Duration, NodeId};
+use kvsim_core::types::{Duration, NodeId, Partition};
 
-use crate::api::MessageCounts;
+use super::hosts::Hosts;
 use crate::api::latency::Latency;
+use crate::api::{Fault, MessageCounts};
 
 /// The delays, faults and counters of the network. The messages themselves are events in the queue.
 #[derive(Debug)]
@@ -22,16 +23,20 @@ pub struct Network {
     latency: Latency,
     /// The latency without faults.
     default_latency: Latency,
+    /// True if a fault has set `latency`, even to the default.
+    has_latency_fault: bool,
     data_rng: Rng,
     control_rng: Rng,
     /// Drops messages.
-    pub drop: RandomFault,
+    drop: RandomFault,
     /// Delivers messages twice.
-    pub duplicate: RandomFault,
+    duplicate: RandomFault,
     /// Flips a bit in the messages given to [`Network::damage`].
-    pub corrupt: RandomFault,
-    /// The cut links, as (from, to) pairs.
-    pub cuts: BTreeSet<(NodeId, NodeId)>,
+    corrupt: RandomFault,
+    /// The partitions as they were given. [`with_other_side`] completes those with one side.
+    partitions: Vec<Partition>,
+    /// The links that the partitions cut, as (from, to) pairs.
+    cuts: BTreeSet<(NodeId, NodeId)>,
     /// The factor by which messages from and to a node are slower.
     slow: BTreeMap<NodeId, f64>,
     counts: MessageCounts,
@@ -39,15 +44,26 @@ pub struct Network {
 
 /// A fault that hits a random share of all messages.
 #[derive(Debug)]
-pub struct RandomFault {
-    /// The share, 0 to 1.
-    pub probability: f64,
+struct RandomFault {
+    /// The share as it was given, 0 to 100.
+    percent: f64,
+    /// The same share, 0 to 1.
+    probability: f64,
     /// The number of messages hit so far.
-    pub hits: u64,
+    hits: u64,
     rng: Rng,
 }
 
 impl RandomFault {
+    fn new(rng: Rng) -> RandomFault {
+        RandomFault { percent: 0.0, probability: 0.0, hits: 0, rng }
+    }
+
+    fn set_percent(&mut self, percent: f64) {
+        self.percent = percent;
+        self.probability = percent / 100.0;
+    }
+
     fn strikes(&mut self) -> bool {
         let strikes = self.probability > 0.0 && self.rng.unit() < self.probability;
         self.hits += u64::from(strikes);
@@ -81,15 +97,16 @@ pub enum MessageFate {
 impl Network {
     /// Returns a network without faults.
     pub fn new(latency: Latency, streams: &RngStreams) -> Network {
-        let fault = |stream| RandomFault { probability: 0.0, hits: 0, rng: streams.stream(stream) };
         Network {
             default_latency: latency.clone(),
             latency,
+            has_latency_fault: false,
             data_rng: streams.stream("network"),
             control_rng: streams.stream("network control"),
-            drop: fault("network drop"),
-            duplicate: fault("network duplicate"),
-            corrupt: fault("network corrupt"),
+            drop: RandomFault::new(streams.stream("network drop")),
+            duplicate: RandomFault::new(streams.stream("network duplicate")),
+            corrupt: RandomFault::new(streams.stream("network corrupt")),
+            partitions: Vec::new(),
             cuts: BTreeSet::new(),
             slow: BTreeMap::new(),
             counts: MessageCounts::default(),
@@ -159,16 +176,6 @@ impl Network {
         }
     }
 
-    /// Returns true if the link from `from` to `to` is cut.
-    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        !self.cuts.is_empty() && self.cuts.contains(&(from, to))
-    }
-
-    /// Returns the current delay distribution.
-    pub fn latency(&self) -> &Latency {
-        &self.latency
-    }
-
     /// Returns `bytes` with one bit flipped, if the fault `corrupt` hits this message.
     pub fn damage(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         if bytes.is_empty() || !self.corrupt.strikes() {
@@ -178,18 +185,6 @@ impl Network {
         let mut damaged = bytes.to_vec();
         damaged[(bit / 8) as usize] ^= 1 << (bit % 8);
         Some(damaged)
-    }
-
-    /// Sets the delay distribution. `None` restores the initial one.
-    pub fn set_latency(&mut self, latency: Option<Latency>) {
-        self.latency = latency.unwrap_or_else(|| self.default_latency.clone());
-    }
-
-    /// Makes messages from and to `node` take `factor` times as long.
-    pub fn set_slow(&mut self, node: NodeId, factor: f64) {
-        self.slow.insert(node, factor);
-        // Without slow nodes the map is empty, and `slowness` needs no lookup.
-        self.slow.retain(|_, factor| *factor != 1.0);
     }
 
     /// Returns the counts of all messages so far.
@@ -202,6 +197,151 @@ impl Network {
         let factor = |node| self.slow.get(&node).copied().unwrap_or(1.0);
         if self.slow.is_empty() { 1.0 } else { factor(from).max(factor(to)) }
     }
+}
+
+/// Faults.
+impl Network {
+    /// Drops `percent` of all messages.
+    pub(super) fn set_drop(&mut self, percent: f64) {
+        self.drop.set_percent(percent);
+    }
+
+    /// Delivers `percent` of all messages twice.
+    pub(super) fn set_duplicate(&mut self, percent: f64) {
+        self.duplicate.set_percent(percent);
+    }
+
+    /// Corrupts `percent` of the messages given to [`Network::damage`].
+    pub(super) fn set_corrupt(&mut self, percent: f64) {
+        self.corrupt.set_percent(percent.clamp(0.0, 100.0));
+    }
+
+    /// Sets the delay distribution. `None` restores the initial one.
+    pub fn set_latency(&mut self, latency: Option<Latency>) {
+        self.has_latency_fault = latency.is_some();
+        self.latency = latency.unwrap_or_else(|| self.default_latency.clone());
+    }
+
+    /// Makes messages from and to `node` take `factor` times as long.
+    pub fn set_slow(&mut self, node: NodeId, factor: f64) {
+        self.slow.insert(node, factor);
+        // Without slow nodes the map is empty, and `slowness` needs no lookup.
+        self.slow.retain(|_, factor| *factor != 1.0);
+    }
+
+    /// Adds a partition to the active ones, and returns it with all its sides.
+    pub(super) fn partition(&mut self, partition: Partition, hosts: &Hosts) -> Partition {
+        let complete = with_other_side(&partition, hosts);
+        if !self.partitions.contains(&partition) {
+            self.partitions.push(partition);
+        }
+        self.update_cuts(hosts);
+        complete
+    }
+
+    /// Cuts the links between the sides of each partition. A new host may add links to cut.
+    pub(super) fn update_cuts(&mut self, hosts: &Hosts) {
+        let partitions: Vec<Partition> = self.partitions(hosts).collect();
+        self.cuts = partitions.iter().flat_map(Partition::cuts).collect();
+    }
+
+    pub(super) fn end_partitions(&mut self) {
+        self.partitions.clear();
+        self.cuts.clear();
+    }
+
+    /// Returns the active faults that affect all nodes, apart from corruption.
+    pub(super) fn faults(&self, hosts: &Hosts) -> Vec<Fault> {
+        let mut faults: Vec<Fault> =
+            self.partitions(hosts).map(|partition| partition_fault(&partition, hosts)).collect();
+        if self.drop.percent > 0.0 {
+            faults.push(Fault::Drop { percent: self.drop.percent });
+        }
+        if self.duplicate.percent > 0.0 {
+            faults.push(Fault::Duplicate { percent: self.duplicate.percent });
+        }
+        if self.has_latency_fault {
+            faults.push(Fault::Latency(self.latency.clone()));
+        }
+        faults
+    }
+
+    /// Returns true if there is no partition, no random loss and no latency fault.
+    pub(super) fn is_reliable(&self) -> bool {
+        self.partitions.is_empty() && self.drop.percent == 0.0 && !self.has_latency_fault
+    }
+
+    pub(super) fn has_duplicates(&self) -> bool {
+        self.duplicate.percent != 0.0
+    }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    /// Returns true if the link from `from` to `to` is cut.
+    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        !self.cuts.is_empty() && self.cuts.contains(&(from, to))
+    }
+
+    /// Returns true if a partition separates two nodes in at least one direction.
+    pub(crate) fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
+        self.is_cut(one, other) || self.is_cut(other, one)
+    }
+
+    /// Returns the cut links, as (from, to) pairs.
+    pub fn cuts(&self) -> &BTreeSet<(NodeId, NodeId)> {
+        &self.cuts
+    }
+
+    /// Returns the current delay distribution.
+    pub fn latency(&self) -> &Latency {
+        &self.latency
+    }
+
+    /// Returns the share of messages that are lost, from 0 to 1.
+    pub fn loss_rate(&self) -> f64 {
+        self.drop.probability
+    }
+
+    /// Returns the share of gossip that is corrupted, from 0 to 1.
+    pub fn damage_rate(&self) -> f64 {
+        self.corrupt.probability
+    }
+
+    /// Returns how many messages were lost, duplicated and corrupted.
+    pub fn message_faults(&self) -> [u64; 3] {
+        [self.drop.hits, self.duplicate.hits, self.corrupt.hits]
+    }
+
+    /// Returns a note if a partition does not affect the node `id`.
+    pub(crate) fn bystander_note(&self, id: NodeId, hosts: &Hosts) -> Option<String> {
+        let partition = self.partitions(hosts).find(|partition| !partition.contains(id))?;
+        let fault = partition_fault(&partition, hosts);
+        Some(format!("{} can talk to all sides of `{fault}`", hosts.label(id)))
+    }
+
+    /// Returns the active partitions, with all their sides.
+    fn partitions(&self, hosts: &Hosts) -> impl Iterator<Item = Partition> {
+        self.partitions.iter().map(|partition| with_other_side(partition, hosts))
+    }
+}
+
+/// Completes a partition that has one side: the other side is the rest of the current cluster.
+fn with_other_side(partition: &Partition, hosts: &Hosts) -> Partition {
+    let mut complete = partition.clone();
+    if let [side] = &partition.sides[..] {
+        let rest = hosts.ids().copied().filter(|id| !side.contains(id));
+        complete.sides.push(rest.collect());
+        complete.sides.retain(|side| !side.is_empty());
+    }
+    complete
+}
+
+/// Describes a partition by the labels of its nodes.
+pub(super) fn partition_fault(partition: &Partition, hosts: &Hosts) -> Fault {
+    let sides = partition.sides.iter().map(|side| hosts.labels_of(side)).collect();
+    Fault::Partition { sides, is_one_way: partition.is_one_way }
 }
 
 /// Multiplies a time by `factor`, without rounding errors if that is 1.

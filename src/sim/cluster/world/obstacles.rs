@@ -11,35 +11,35 @@ use crate::api::{NodeObstacles, Obstacles};
 impl World {
     pub(crate) fn obstacles(&self) -> Obstacles {
         let missing_voters = self.missing_voters();
-        let given_up = self.given_up();
+        let given_up = self.hosts.given_up();
         let cut_off: BTreeSet<NodeId> =
-            self.network.cuts.iter().flat_map(|(from, to)| [*from, *to]).collect();
+            self.network.cuts().iter().flat_map(|(from, to)| [*from, *to]).collect();
 
-        let nodes = self.nodes.keys().map(|&id| {
-            let name = self.label(id);
+        let nodes = self.hosts.ids().map(|&id| {
+            let name = self.hosts.label(id);
             NodeObstacles {
                 is_member: self.ring_members().iter().any(|member| member.id == id),
-                is_down: self.is_down(id),
+                is_down: self.hosts.is_down(id),
                 is_given_up: given_up.contains(&name),
                 is_paused: self.faults.is_paused(id),
                 is_slow: self.faults.slowness(id) != 1.0,
                 is_partitioned: cut_off.contains(&id),
                 has_disk_fault: self.faults.has_disk_fault(id),
-                has_failed_wal: self.wal_error(id).is_some(),
-                has_real_disk_failure: self.has_real_disk_failure(id),
+                has_failed_wal: self.hosts.wal_error(id).is_some(),
+                has_real_disk_failure: self.hosts.has_real_disk_failure(id),
                 disk_busy_for: self.disk_busy_for(id),
                 is_missing_voter: missing_voters.contains(&id),
-                has_lost_vote: self.has_lost_vote(id),
+                has_lost_vote: self.hosts.has_lost_vote(id),
                 name,
             }
         });
         Obstacles {
             nodes: nodes.collect(),
-            has_faults: !self.faults.are_off(),
-            has_network_fault: !self.faults.is_network_reliable(),
+            has_faults: !self.faults.are_off(&self.network),
+            has_network_fault: !self.network.is_reliable(),
             has_slow_network: self.config.latency.p90() >= ElectionOptions::default().heartbeat,
             is_overloaded: self.config.capacity.is_some()
-                && self.nodes.keys().any(|id| self.was_overloaded(*id, Time(0))),
+                && self.hosts.ids().any(|id| self.was_overloaded(*id, Time(0))),
             timeout: self.config.timeout,
         }
     }
@@ -47,11 +47,8 @@ impl World {
     /// Returns the time until a node has finished its disk I/O. A commit or a read that began on a
     /// slow node can take minutes, and ending the fault does not shorten it.
     pub(super) fn disk_busy_for(&self, id: NodeId) -> Duration {
-        self.process(id).map_or(Duration::ZERO, |process| process.disk_idle_at.since(self.now))
-    }
-
-    /// Returns true if the log of a node has stopped, and no injected fault explains that.
-    pub(crate) fn has_real_disk_failure(&self, id: NodeId) -> bool {
-        self.wal_error(id).is_some() && self.nodes.get(&id).is_some_and(|host| !host.had_disk_fault)
+        self.hosts
+            .process(id)
+            .map_or(Duration::ZERO, |process| process.disk_idle_at.since(self.now))
     }
 }

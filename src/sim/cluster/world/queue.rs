@@ -125,6 +125,11 @@ impl<E> EventQueue<E> {
         self.order.peek().map(|Reverse(id)| id.at)
     }
 
+    /// Returns true if an event is due at or before `time`.
+    pub fn has_event_by(&self, time: Time) -> bool {
+        self.next_at().is_some_and(|at| at <= time)
+    }
+
     /// Removes the next event, and returns it with its time.
     pub fn pop(&mut self) -> Option<(Time, E)> {
         let Reverse(id) = self.order.pop()?;

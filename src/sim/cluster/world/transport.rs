@@ -8,7 +8,7 @@ use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, NodeId, Time};
 
 use super::event::SimEvent;
-use super::host::{Host, HostProcess};
+use super::host::Host;
 use super::network::{MessageFate, Traffic, times};
 use super::observation::{LossCause, Observation, Sink};
 use super::trap::TrapFate;
@@ -24,7 +24,7 @@ impl World {
     ) -> Option<T> {
         let now = self.time_at(id);
         self.expose_reads(id, true);
-        let result = self.process_mut(id).map(|process| act(&mut process.node, &now));
+        let result = self.hosts.process_mut(id).map(|process| act(&mut process.node, &now));
         self.expose_reads(id, false);
         result
     }
@@ -34,7 +34,7 @@ impl World {
     pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
         self.release_in_new_term(id);
         let Some(&mut Host { generation, process: Some(ref mut process), .. }) =
-            self.nodes.get_mut(&id)
+            self.hosts.get_mut(id)
         else {
             return;
         };
@@ -42,7 +42,7 @@ impl World {
             self.schedule_commit(id, generation, durability, sink);
         }
 
-        let Some(Host { process: Some(process), .. }) = self.nodes.get_mut(&id) else { return };
+        let Some(Host { process: Some(process), .. }) = self.hosts.get_mut(id) else { return };
         // A timer that is due now stays: an input in the same microsecond must not postpone it.
         if process.timer.is_none_or(|timer| timer.at() > self.now) {
             // The node counts in monotonic time. A timer in the same microsecond could keep time
@@ -79,7 +79,7 @@ impl World {
     pub(super) fn start_disk_io(&mut self, id: NodeId, usual: Duration) -> Time {
         let slowness = self.faults.disk_slowness(id);
         let ends = self.now + times(usual, slowness);
-        let Some(Host { process: Some(process), slow_until, .. }) = self.nodes.get_mut(&id) else {
+        let Some(Host { process: Some(process), slow_until, .. }) = self.hosts.get_mut(id) else {
             return ends;
         };
 
@@ -91,11 +91,6 @@ impl World {
         ends
     }
 
-    /// Returns the process of a node, unless it has been killed or replaced since `generation`.
-    pub(crate) fn same_process(&self, id: NodeId, generation: u64) -> Option<&HostProcess> {
-        self.nodes.get(&id).filter(|host| host.generation == generation)?.process.as_ref()
-    }
-
     /// Completes a commit, which releases the replies that waited for it. Returns false if there
     /// was none left.
     pub(crate) fn finish_commit(
@@ -104,7 +99,7 @@ impl World {
         generation: u64,
         sink: &mut impl Sink,
     ) -> bool {
-        if self.same_process(id, generation).is_none() {
+        if self.hosts.same_process(id, generation).is_none() {
             return false;
         }
 
@@ -117,10 +112,10 @@ impl World {
 
     /// Wakes a node. Returns false if the process that set the timer is gone.
     pub(crate) fn fire_timer(&mut self, id: NodeId, generation: u64) -> bool {
-        if self.same_process(id, generation).is_none() {
+        if self.hosts.same_process(id, generation).is_none() {
             return false;
         }
-        if let Some(process) = self.process_mut(id) {
+        if let Some(process) = self.hosts.process_mut(id) {
             process.timer = None;
         }
         self.step_node(id, Node::on_time);
@@ -147,16 +142,11 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) {
-        if self.has_sender_ended(&envelope) {
+        if self.hosts.has_sender_ended(&envelope) {
             return self.report_loss(&envelope, number, LossCause::Unsent, sink);
         }
         self.release_reply(&envelope);
         self.transmit(envelope, number, sink);
-    }
-
-    /// Returns true if the process that sent a message no longer runs.
-    fn has_sender_ended(&self, envelope: &Envelope) -> bool {
-        self.process(envelope.from).is_none_or(|process| process.node.run() != envelope.run)
     }
 
     /// Hands a message to the network. A node's message to itself bypasses the network.
@@ -235,12 +225,12 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) -> bool {
-        let is_down = self.is_down(envelope.to);
+        let is_down = self.hosts.is_down(envelope.to);
         if envelope.travels() {
             self.network.arrived(!is_down);
         }
         // A node's message to itself never leaves its memory, so it cannot reach the next run.
-        if is_down || (!envelope.travels() && self.has_sender_ended(&envelope)) {
+        if is_down || (!envelope.travels() && self.hosts.has_sender_ended(&envelope)) {
             self.report_loss(&envelope, number, LossCause::Dropped, sink);
             return false;
         }
@@ -263,7 +253,7 @@ impl World {
         sink: &mut impl Sink,
     ) {
         let id = envelope.to;
-        let Some(process) = self.process(id) else { return };
+        let Some(process) = self.hosts.process(id) else { return };
         let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);
         if let Some(version) = envelope.body.version() {
             self.newest = self.newest.max(version);

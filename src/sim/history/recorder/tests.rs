@@ -105,6 +105,7 @@ fn only_evidence_accuses_the_store() {
     let (yes, no, undecided) = (Some(true), Some(false), None);
     let owners =
         |prefix: &str| [Ownership::Host(prefix.to_owned()), Ownership::Guest(prefix.to_owned())];
+
     // On a key of the session's own; then on a shared one: inherited, as a host, and as a guest.
     for (steps, own, expected) in [
         ("nil =a a", yes, [yes, yes, yes]),

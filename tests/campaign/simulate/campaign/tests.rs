@@ -61,6 +61,7 @@ fn profile_selects_faults() {
         };
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
+
     let all = names(Profile::Default, 1..200);
     assert_eq!(all.len(), 34, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
@@ -75,6 +76,7 @@ fn profile_selects_faults() {
 #[test]
 fn seed_with_one_mechanism_has_no_other() {
     let plans = (1..200).map(|seed| SeedPlan::draw(seed, Profile::Default, None, 200));
+
     let mut met = Vec::new();
     for (only, plan) in plans.filter_map(|plan| Some((plan.only?, plan))) {
         let reads = plan
@@ -90,6 +92,7 @@ fn seed_with_one_mechanism_has_no_other() {
         assert!(!repairs || only == Mechanism::Repair);
         met.push(only);
     }
+
     assert!(
         [Mechanism::Hints, Mechanism::ReadRepair, Mechanism::Repair]
             .iter()
@@ -134,6 +137,7 @@ fn earlier_request_does_not_change_later_delays() {
             .latency
             .as_micros()
     };
+
     let adds_up = |per_message| {
         let [first, second, both] = [[Some("a"), None], [None, Some("b")], [Some("a"), Some("b")]]
             .map(|keys| latency(per_message, keys));
@@ -212,6 +216,7 @@ const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
 #[ignore = "slow"]
 fn all_profiles_run_clean() {
     let mut service = Vec::new();
+
     let mut met = std::collections::BTreeSet::new();
     for profile in PROFILES {
         let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
@@ -229,6 +234,7 @@ fn all_profiles_run_clean() {
         assert!(checks > 100_000, "{summary}");
         assert!(summary["mended"]["heal"].as_u64() > Some(0));
         assert!(summary["faults_by_kind"]["heal"].is_null());
+
         let number = |value: &serde_json::Value| value.as_u64().unwrap();
         let [latency, messages, terms, took] =
             ["total_latency_us", "messages", "terms", "virtual_us"]
@@ -243,6 +249,7 @@ fn all_profiles_run_clean() {
         ]);
         met.extend(summary["probes"].as_object().unwrap().keys().cloned());
     }
+
     let mut counts =
         service.iter().flatten().zip(SERVICE.iter().flatten()).zip(TOLERANCE.iter().cycle());
     assert!(
@@ -251,6 +258,7 @@ fn all_profiles_run_clean() {
                 <= expected * percent),
         "{service:?}"
     );
+
     // These take more seeds than there is time for here.
     let rare = [Probe::StaleLeader, Probe::SeveralLeave, Probe::RotNoticed];
     let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
@@ -346,6 +354,7 @@ fn undecided_seed_does_not_count_as_passed() {
                 },
             );
         }
+
         let settings = settings((1, seeds + 1), Profile::Updates, 1, 1);
         let json: serde_json::Value =
             serde_json::from_slice(&report::json(&settings, &campaign)).unwrap();
@@ -355,6 +364,7 @@ fn undecided_seed_does_not_count_as_passed() {
         let [ok, first] = [&json["ok"], &json["first_undecided"]];
         format!("{:?}, ok {ok}, first {first}: {}", campaign.status(), text.lines().last().unwrap())
     };
+
     let endings =
         [ending(100, &[]), ending(100, &[7, 8, 9]), ending(100, &[6, 7, 8, 9]), ending(1, &[1])];
     insta::assert_snapshot!(endings.join("\n"), @"
@@ -374,6 +384,7 @@ fn max_seed_does_not_overflow() {
         let (ending, summary, _) =
             summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
         assert_eq!((ending, &summary["seeds"]), (CampaignStatus::Clean, &1.into()));
+
         let flags = CampaignFlags {
             seeds: None,
             duration: None,
@@ -388,6 +399,7 @@ fn max_seed_does_not_overflow() {
             threads: threads.into(),
             ..CampaignConfig::new(&flags, Some(u64::MAX), None, true)
         };
+
         let (mut results, mut asides) = (Vec::new(), Vec::new());
         run(&last, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides)
             .unwrap();
@@ -432,6 +444,7 @@ fn wiped_future_voter_leaves_a_way_out() {
         assert!(found.is_empty(), "{found:?}");
         outcomes.iter().filter(|outcome| outcome.is_stranded).count()
     };
+
     for nodes in [2, 3] {
         let count = stranded(nodes);
         assert_eq!(count, 0, "{nodes} nodes");
@@ -538,6 +551,7 @@ mod long {
             story: None,
             threads: None,
         };
+
         let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
         assert_eq!(
             (ending, &summary["ok"], &summary["seeds"]),

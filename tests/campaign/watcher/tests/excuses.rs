@@ -22,8 +22,8 @@ fn only_tombstones_wait_for_a_future_floor() {
         let [version, floor] = [Duration::ZERO, Duration::from_secs(3_600)]
             .map(|ahead| Version { time: world.now + ahead, ..Version::ZERO });
         let entry = Entry::new(value.map(Into::into), version, None);
-        world.store(A).unwrap().put(epoch, &Key::new("key").unwrap(), &entry).unwrap();
-        world.store(B).unwrap().raise_floor(epoch, &[TokenRange::ALL], floor).unwrap();
+        world.hosts.store(A).unwrap().put(epoch, &Key::new("key").unwrap(), &entry).unwrap();
+        world.hosts.store(B).unwrap().raise_floor(epoch, &[TokenRange::ALL], floor).unwrap();
         unfinished_work(&cluster, &[]).is_none()
     };
     assert!(is_converged(None));

@@ -134,6 +134,7 @@ fn answer_to_a_put_agrees_with_the_replicas() {
         };
         (version, acks)
     }
+
     assert_finds(
         put(),
         &[
@@ -232,6 +233,7 @@ fn short_fault_excuses_no_timeout() {
         });
         !caught(&cluster).contains(&"AV-1")
     };
+
     let cut: fn(&mut Cluster) = |cluster| {
         cluster
             .partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false)

@@ -39,14 +39,14 @@ impl Scene {
         let cluster = cluster();
         let world = cluster.world_view();
         let leader = world.ready_leader().unwrap();
-        let key = world.versions_at(A).into_keys().next().unwrap();
+        let key = world.hosts.versions_at(A).into_keys().next().unwrap();
         Scene {
             config: cluster.config().clone(),
             test_options: world.test_options.clone(),
             ahead: Duration::ZERO,
             leader,
             follower: NODES.into_iter().find(|node| *node != leader).unwrap(),
-            term: world.term_of(leader),
+            term: world.hosts.term_of(leader),
             epoch: world.topology.epoch(),
             owner: A,
             stranger: NODES
@@ -154,15 +154,15 @@ fn pre_vote_needs_a_new_term_a_current_candidate_and_no_leader() {
 fn campaign_needs_pre_votes() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
-    scene.cluster.kill(&scene.cluster.world_view().label(leader)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().hosts.label(leader)).unwrap();
     scene.cluster.advance(Duration::from_secs(5));
     let next = scene.cluster.world_view().ready_leader().unwrap();
-    assert!(scene.cluster.world_view().term_of(follower) > term);
+    assert!(scene.cluster.world_view().hosts.term_of(follower) > term);
     assert!(caught(&scene.cluster).is_empty());
 
     let finding = scene.with_watcher(|watcher, world| {
         watcher.election_history = ElectionHistory::default();
-        watcher.check_campaign(next, world.agent(next).unwrap().election()).unwrap()
+        watcher.check_campaign(next, world.hosts.agent(next).unwrap().election()).unwrap()
     });
     assert!(finding.what.ends_with("found 1 of 3 pre-votes, expected 2"), "{finding:?}");
 }
@@ -198,6 +198,7 @@ fn vote_needs_a_current_candidate() {
 #[test]
 fn proposal_is_unique_and_keeps_commits_and_former_voters() {
     let mut scene = Scene::new();
+
     let Scene { leader, follower, term, epoch, .. } = scene;
     for (term, epoch, voters, words) in [
         (term, epoch, &NODES[..1], "found two topologies"),
@@ -247,6 +248,7 @@ fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
     let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
     let floors = vec![RangeFloor { range: ranges[0], floor: FUTURE, promised: FUTURE }];
     let entries = vec![(key.clone(), Entry::new(None, FUTURE, None))];
+
     for (to, request, invariant, words) in [
         (
             owner,
@@ -285,6 +287,7 @@ fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
 #[test]
 fn change_needs_the_leader_of_the_newest_term() {
     let mut scene = Scene::new();
+
     let Scene { leader, follower, term, epoch, .. } = scene;
     for (from, term, invariant) in [(leader, term - 1, "ELECT-2"), (follower, term, "ELECT-1")] {
         let request_id = RequestId::Change {
@@ -321,7 +324,14 @@ fn floor_needs_equal_owners() {
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world_view().store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    scene
+        .cluster
+        .world_view()
+        .hosts
+        .store(owner)
+        .unwrap()
+        .put(epoch, &scene.key, &tombstone)
+        .unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
 
@@ -348,7 +358,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
             ballot: Version::ZERO,
         })
     };
-    let held = scene.cluster.world_view().version_at(owner, &key);
+    let held = scene.cluster.world_view().hosts.version_at(owner, &key);
 
     scene.answer(owner, Request::Restored { epoch: Epoch(1) }, Ok(Reply::Done));
     scene.finds("RING-6", "found epoch 1");
@@ -364,7 +374,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     scene.with_watcher(|watcher, world| watcher.after_event(world, owner, false));
     scene.finds("KV-1", "an earlier run");
 
-    let condition = scene.cluster.world_view().process(owner).unwrap().replica().condition();
+    let condition = scene.cluster.world_view().hosts.process(owner).unwrap().replica().condition();
     scene.send(
         owner,
         leader,
@@ -372,12 +382,12 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     );
     scene.finds("KV-2", "on its disk");
 
-    scene.cluster.world_view().process(owner).unwrap().replica().mark_recovering().unwrap();
+    scene.cluster.world_view().hosts.process(owner).unwrap().replica().mark_recovering().unwrap();
     scene.answer(owner, get.clone(), version(held));
     scene.finds("KV-3", "has lost data");
 
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world_view().store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
+    scene.cluster.world_view().hosts.store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
     scene.answer(owner, get, version(Some(FUTURE)));
     scene.finds("KV-3", "only staged");
 }
@@ -386,6 +396,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
 fn refusal_needs_a_cause() {
     let mut scene = Scene::new();
     let (epoch, topology) = (scene.epoch, Arc::clone(scene.cluster.world_view().topology));
+
     let refusals = [
         Refusal::Stale { topology },
         Refusal::Behind { epoch },
@@ -422,8 +433,9 @@ fn put_reply_matches_the_store() {
         let entry = Entry::new(None, version, None);
         Request::Put { epoch, key: key.clone(), entry, origin: Origin::Client }
     };
-    let held = scene.cluster.world_view().version_at(owner, &key).unwrap();
+    let held = scene.cluster.world_view().hosts.version_at(owner, &key).unwrap();
     let older = Version { time: Time(1), ..held };
+
     for (version, answer, invariant, words) in [
         (
             older,
@@ -464,7 +476,7 @@ fn silence_needs_a_fault() {
     });
     scene.finds("AV-2", "calls the second silent");
 
-    scene.cluster.kill(&scene.cluster.world_view().label(follower)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().hosts.label(follower)).unwrap();
     scene.observe(Observation::ChangeEnded {
         leader,
         origin: &ChangeOrigin::Resumed,
@@ -484,6 +496,7 @@ fn event_about_a_peer_needs_its_cause() {
     let suspected = AgentEvent::Membership(MembershipEvent::Suspected { node: B, phi: 9.0 });
     scene.with_watcher(|watcher, _| watcher.is_timer = true);
     report(&mut scene, suspected);
+
     for (event, invariant, words) in [
         (
             AgentEvent::Membership(MembershipEvent::Died { node: B }),
@@ -525,14 +538,14 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
     scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     scene.finds("ELECT-3", "found 1 of 3 recent answers");
 
-    scene.cluster.world_view().process(A).unwrap().replica().mark_recovering().unwrap();
+    scene.cluster.world_view().hosts.process(A).unwrap().replica().mark_recovering().unwrap();
     scene.send(A, B, Body::Agent(AgentMessage::Gossip { bytes: Arc::new([]), leader: None }));
     scene.finds("MEM-6", "gossips about itself");
 }
 
 /// Leaves `keeper` with a hint for node A, which it believes alive.
 fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
-    let label = cluster.world_view().label(keeper);
+    let label = cluster.world_view().hosts.label(keeper);
     cluster.partition(&[vec![label.clone()], vec!["a".to_owned()]], false).unwrap();
     let options = RequestOptions {
         level: Some(Level::One),
@@ -540,7 +553,7 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
         ..RequestOptions::default()
     };
     cluster.put(key.bytes(), b"again", &options).unwrap();
-    while cluster.world_view().process(keeper).unwrap().node.hints().counts().pending == 0 {
+    while cluster.world_view().hosts.process(keeper).unwrap().node.hints().counts().pending == 0 {
         assert!(cluster.step());
     }
 
@@ -554,7 +567,7 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
             effect: TrapEffect::Lose,
         })
         .unwrap();
-    while !cluster.world_view().is_believed_alive(keeper, A) {
+    while !cluster.world_view().hosts.is_believed_alive(keeper, A) {
         assert!(cluster.step());
     }
 }
@@ -565,9 +578,9 @@ fn hints_obey_limits_and_leave_promptly() {
     let (epoch, key) = (scene.epoch, scene.key.clone());
     let keeper = scene.stranger;
     keep_hint(&mut scene.cluster, keeper, &key);
-    let node = &scene.cluster.world_view().process(keeper).unwrap().node;
+    let node = &scene.cluster.world_view().hosts.process(keeper).unwrap().node;
     let (run, id) = (node.run(), node.hints().counts().created);
-    let entry = scene.cluster.world_view().entry_at(A, &key).flatten().unwrap();
+    let entry = scene.cluster.world_view().hosts.entry_at(A, &key).flatten().unwrap();
     let sent = scene.cluster.world_view().monotonic();
     let message = |from, to, body| Envelope {
         request_id: RequestId::Hint { run, id, sent },
@@ -598,7 +611,14 @@ fn raise_floor_above_former_owner(scene: &mut Scene) {
     let Scene { leader, epoch, owner, stranger, .. } = *scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world_view().store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    scene
+        .cluster
+        .world_view()
+        .hosts
+        .store(stranger)
+        .unwrap()
+        .put(epoch, &scene.key, &tombstone)
+        .unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
     scene.send(
@@ -706,9 +726,10 @@ fn transfer_reply_matches_the_store() {
     let Scene { epoch, owner, .. } = scene;
     let key = scene.key.clone();
     let ranges: Arc<[TokenRange]> = [TokenRange::ALL].into();
-    let entry = scene.cluster.world_view().entry_at(owner, &key).flatten().unwrap();
+    let entry = scene.cluster.world_view().hosts.entry_at(owner, &key).flatten().unwrap();
     let page = Request::Page { epoch, ranges: ranges.clone(), after: None, values: false };
     let absorbed = Reply::Absorbed { arrived: 1, fresh: 1, bytes: 6, fresh_bytes: 6, applied: 0 };
+
     for (request, reply, invariant, words) in [
         (page, Reply::Versions { versions: Vec::new(), more: true }, "MOVE-2", "found no keys"),
         (

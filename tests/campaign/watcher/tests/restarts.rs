@@ -17,7 +17,7 @@ fn two_nodes() -> Cluster {
 /// Shows the watcher a crash of A, calls `meanwhile`, and shows it a start. Returns its findings.
 fn restart(cluster: &mut Cluster, meanwhile: impl FnOnce(&WorldView)) -> String {
     with_watcher(cluster, |watcher, world| {
-        world.store(A).unwrap().sync().unwrap();
+        world.hosts.store(A).unwrap().sync().unwrap();
         watcher.note_stored_state(world, A, Crash::Kill);
         meanwhile(world);
         watcher.check_recovered_state(world, A);
@@ -30,13 +30,13 @@ fn detects_changed_state() {
     let cluster = &mut two_nodes();
     assert_eq!(restart(cluster, |_| {}), "");
     let found = restart(cluster, |world| {
-        let store = world.store(A).unwrap();
+        let store = world.hosts.store(A).unwrap();
         store.promise(store.epoch(), &[TokenRange::ALL], world.newest_version()).unwrap();
         store.sync().unwrap();
     });
     assert!(found.contains("other floors or promises"), "{found}");
     let found = restart(cluster, |world| {
-        let store = world.store(A).unwrap();
+        let store = world.hosts.store(A).unwrap();
         store.discard(store.epoch(), &[TokenRange::ALL]).unwrap();
     });
     assert!(found.contains("another entry of a"), "{found}");
@@ -68,6 +68,7 @@ fn detects_forgotten_bounds() {
             "the confirmed ballot",
         ),
     ];
+
     for (request, expected) in requests {
         let cluster = &mut two_nodes();
         with_watcher(cluster, |watcher, _| {

@@ -138,6 +138,23 @@ impl TimedWrite {
     }
 }
 
+impl WriteStart {
+    /// Returns a write that had ended at this start, and yet is newer than `version`. `reported` is
+    /// a version above that which a replica has reported.
+    fn newer_write(&self, version: Version, reported: Option<Version>) -> Option<&TimedWrite> {
+        if let Some((acknowledged, _)) = &self.newest
+            && acknowledged.version > version
+        {
+            return Some(acknowledged);
+        }
+
+        // An indeterminate write counts only if a replica has reported its version or a newer one.
+        let indeterminate = self.indeterminate.as_ref()?;
+        let is_reported = reported >= Some(indeterminate.version);
+        if is_reported && indeterminate.version > version { Some(indeterminate) } else { None }
+    }
+}
+
 impl HiddenWrite {
     /// Returns the time from the winner's acknowledgement to the start of the loser.
     pub fn before(&self) -> Duration {
@@ -397,25 +414,33 @@ impl AckHistory {
         // replace.
         self.detect_conflict(key, &write, &start);
 
-        // An indeterminate write counts only if a replica has reported its version or a newer one.
-        let indeterminate =
-            start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
-        let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
-        let winner = earlier.find(|earlier| earlier.version > write.version);
-        if let Some(winner) = winner
-            && !self.anomalies.was_destroyed(key, winner.version)
-        {
+        // The usual case: no write that ended before this one began has a newer version.
+        let Some(winner) = start.newer_write(write.version, newer) else {
+            self.note_if_overwritten(key, &write);
+            self.acknowledged(key, write);
+            return false;
+        };
+
+        // The earlier write hides this one, unless it has been destroyed.
+        if self.anomalies.was_destroyed(key, winner.version) {
+            self.note_if_overwritten(key, &write);
+        } else {
             self.anomalies.lost_to_skew.push(key, &write.summary(), winner);
-        } else if self.newest(key).is_some_and(|newest| newest.version > write.version) {
-            self.anomalies.on_overwritten(key, &write);
         }
 
-        let due = winner.map(|winner| DueWrite::new(&write, winner.version));
+        // This is still the last write, so a read that misses it is stale. It is noted last,
+        // because `acknowledged` may forget the key's last write.
+        let due = DueWrite::new(&write, winner.version);
         self.acknowledged(key, write);
-        if let Some(due) = due {
-            self.anomalies.last_writes.insert(key.clone(), due);
+        self.anomalies.last_writes.insert(key.clone(), due);
+        true
+    }
+
+    /// Notes `write` as overwritten if a newer version was acknowledged before it.
+    fn note_if_overwritten(&mut self, key: &Key, write: &AckedWrite) {
+        if self.newest(key).is_some_and(|newest| newest.version > write.version) {
+            self.anomalies.on_overwritten(key, write);
         }
-        winner.is_some()
     }
 
     fn detect_conflict(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart) {
@@ -468,7 +493,7 @@ pub(in crate::cluster) fn loss_reports<'a>(
 pub(in crate::cluster) fn write_summary(world: &World, write: &TimedWrite) -> WriteSummary {
     let value = write.value.as_ref().map(|value| value.to_vec());
     let version = write.version;
-    let through = world.label(version.coordinator);
+    let through = world.hosts.label(version.coordinator);
     WriteSummary {
         version,
         is_deletion: write.is_tombstone(),

@@ -40,6 +40,7 @@ fn read_of_unwritten_value_is_detected() {
     acks.on_write(&key("a"), &entry(3, None));
     acks.on_read(&key("a"), &entry(3, None), Time(0));
     assert_eq!((acks.reads, acks.unwritten_reads.len()), (2, 0));
+
     acks.on_read(&key("a"), &entry(2, Some("3")), Time(0));
     acks.on_read(&key("b"), &entry(1, Some("1")), Time(0));
     acks.on_read(&key("a"), &entry(1, Some("2")), Time(0));
@@ -48,9 +49,11 @@ fn read_of_unwritten_value_is_detected() {
         (5, 3),
         "the last has the value of another version"
     );
+
     acks.on_read(&key("a"), &entry(1, None), Time(0));
     acks.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) }, Time(0));
     assert_eq!(acks.unwritten_reads.len(), 5, "a tombstone, and another expiry");
+
     (0..100).for_each(|_| acks.on_read(&key("b"), &entry(1, Some("1")), Time(0)));
     assert_eq!(acks.unwritten_reads.len(), MAX_FINDINGS);
 }
@@ -109,18 +112,25 @@ fn newest_ack_determines_copies_due() {
             .as_ref()
             .map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
     };
+
     assert_eq!(due(&acks, &[1, 2, 3]), Some((5, 2)));
     assert_eq!(due(&acks, &[2, 3, 4]), Some((5, 1)), "only node 2 is known to have it");
+
     acks.on_confirmed(&key("a"), entry(4, None).version, NodeId(3));
     assert_eq!(due(&acks, &[1, 2, 3]), Some((5, 2)), "a word about an older version");
+
     acks.on_confirmed(&key("a"), entry(5, None).version, NodeId(3));
     assert_eq!(due(&acks, &[2, 3, 4]), Some((5, 3)), "all had it, so whoever takes over has it");
+
     acks.on_cleared(entry(4, None).version);
     assert!(due(&acks, &[1]).is_some());
+
     acks.on_cleared(entry(5, None).version);
     assert!(due(&acks, &[1]).is_none());
+
     acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
     assert!(due(&acks, &[1]).is_none(), "its client hears of it after the clearing");
+
     acks.acknowledged(&key("a"), AckedWrite::new(&entry(6, Some("6")), nodes(&[1]), nodes(&[1])));
     assert!(due(&acks, &[1]).is_some());
 }
@@ -135,6 +145,7 @@ fn destroyed_keys_are_reported_once() {
     }
     let expired = Entry { expires: Some(Time(9)), ..entry(5, Some("4")) };
     acks.acknowledged(&key("expired"), AckedWrite::new(&expired, nodes(&[1]), nodes(&[1])));
+
     // Another node's power loss took this one.
     acks.acknowledged(
         &key("destroyed"),
@@ -146,9 +157,11 @@ fn destroyed_keys_are_reported_once() {
         (key("older"), entry(4, None).version),
     ]);
     let mut lost = acks.destroyed(NodeId(1), &held, Time(9));
+
     lost.sort_by(|one, other| one.bytes().cmp(other.bytes()));
     assert_eq!(lost, [key("gone"), key("older")]);
     assert!(acks.destroyed(NodeId(1), &held, Time(9)).is_empty());
+
     let kept = acks.get(&key("kept")).and_then(|history| history.acked.as_ref()).unwrap();
     assert!(kept.confirmed().is_empty());
 }
@@ -159,6 +172,7 @@ fn write_is_destroyed_with_last_confirmed_copy() {
     let version = |time| entry(time, None).version;
     let known = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
     assert!(!acks.is_destroyed(&key("a"), &known));
+
     acks.on_power_loss(key("a"), loss(1, version(7), version(4)));
     acks.on_power_loss(key("a"), loss(3, version(7), Version::ZERO));
     acks.on_power_loss(key("b"), loss(2, version(7), Version::ZERO));
@@ -171,16 +185,20 @@ fn write_is_destroyed_with_last_confirmed_copy() {
         )),
         1
     );
+
     let lost = [3, 4, 5, 7, 8].map(|time| acks.has_lost(NodeId(1), &key("a"), version(time)));
     assert_eq!(
         lost,
         [false, false, true, true, false],
         "what it kept, what it had, what it never had"
     );
+
     acks.on_power_loss(key("a"), loss(2, version(5), version(5)));
     assert!(!acks.is_destroyed(&key("a"), &known), "nothing was lost");
+
     acks.on_power_loss(key("a"), loss(2, version(5), Version::ZERO));
     assert!(acks.is_destroyed(&key("a"), &known));
+
     let nobody = AckedWrite::new(&entry(5, None), NodeList::NONE, nodes(&[1]));
     assert!(!acks.is_destroyed(&key("c"), &nobody), "no excuse for what nobody confirmed");
 }
@@ -208,6 +226,7 @@ fn majority_loss_uses_quorum_at_loss() {
         let newest = AckedWrite::new(&entry(5, Some("5")), nodes(confirmed), nodes(&[1, 2, 3]));
         acks.has_lost_majority(&key("a"), &newest, version(wanted))
     };
+
     let lost = |node, quorum| UnsyncedLoss { quorum, ..loss(node, version(5), Version::ZERO) };
     assert!(has_lost(&[lost(1, 1)], &[1], 5), "it was the only replica");
     assert!(!has_lost(&[lost(1, 2)], &[1], 5), "there were more, which had it by then");
@@ -219,6 +238,7 @@ fn majority_loss_uses_quorum_at_loss() {
         "who confirmed an older one is not known"
     );
     assert!(!has_lost(&[lost(1, 2), lost(2, 2)], &[1, 2], 6), "they never had it");
+
     let unnoticed = |loss| UnsyncedLoss { is_unaware: true, ..loss };
     assert!(has_lost(&[unnoticed(lost(9, 2))], &[9], 5), "it does not know what it lost");
     let earlier = unnoticed(loss(9, version(2), Version::ZERO));
@@ -267,13 +287,16 @@ fn former_replica_loses_its_confirmation() {
         &key("a"),
         AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])),
     );
+
     let due = |acks: &AckHistory| {
         let history = acks.get(&key("a")).unwrap();
         history.acked.as_ref().unwrap().copies_due(&replicas(&[1, 3, 5]), |_| true)
     };
     assert_eq!(due(&acks), 3);
+
     acks.on_moved(|_| Some(replicas(&[3])));
     assert_eq!(due(&acks), 2);
+
     // Node 2 had missed it, and was to gain the key again: that not everybody had it stays true.
     acks.on_aborted(|_| Some(replicas(&[2])));
     assert_eq!(due(&acks), 2);

@@ -43,6 +43,7 @@ fn detects_stale_quorum_read() {
             &|_, _, _| false,
         );
     };
+
     let held = cluster
         .observers
         .checkers
@@ -53,12 +54,15 @@ fn detects_stale_quorum_read() {
         .version;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
+
     ask(&mut cluster, Some(Version { time: Time(held.time.0 - 1), ..held }));
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster), ["KV-3", "KV-3"]);
+
     cluster.delete(b"3", &RequestOptions::default()).unwrap();
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
+
     // A read that begins after a deletion and ends after the next put may have come between them.
     cluster.observers.checkers.values.on_request(9_999, &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();

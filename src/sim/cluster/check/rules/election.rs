@@ -18,12 +18,23 @@ pub struct VoterPromises {
     pub accepted: Option<(u64, Epoch)>,
 }
 
+impl VoterPromises {
+    /// Returns true if this voter cannot have elected `leader` in `term`, and does not follow it.
+    fn is_against(&self, leader: NodeId, term: u64) -> bool {
+        // A voter that has accepted a proposal of this term follows the leader, even if it voted
+        // for another node.
+        let follows = self.accepted.is_some_and(|(accepted, _)| accepted == term);
+        let voted_for_other = self.term == term && self.vote.is_some_and(|vote| vote != leader);
+        self.term < term || (voted_for_other && !follows)
+    }
+}
+
 impl fmt::Display for VoterPromises {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let vote = self
-            .vote
-            .map_or_else(|| "no vote".to_owned(), |node| format!("a vote for node {}", node.0));
-        write!(f, "term {} with {vote}", self.term)?;
+        match self.vote {
+            Some(node) => write!(f, "term {} with a vote for node {}", self.term, node.0)?,
+            None => write!(f, "term {} with no vote", self.term)?,
+        }
         if let Some((term, epoch)) = self.accepted {
             write!(f, " and epoch {} of term {term}", epoch.0)?;
         }
@@ -43,38 +54,20 @@ pub(crate) fn check_leaders(
     for &(leader, term) in leaders {
         let first = *first_of_term.entry(term).or_insert(leader);
         if first != leader {
-            findings.push(
-                Violation::new(
-                    Invariant::Elect1,
-                    format!("lead term {term}"),
-                    "two leaders",
-                    "one",
-                )
-                .by(&[first, leader]),
-            );
+            let subject = format!("lead term {term}");
+            let violation = Violation::new(Invariant::Elect1, subject, "two leaders", "one");
+            findings.push(violation.by(&[first, leader]));
         }
 
-        // A voter that has accepted a proposal of this term follows the leader, even if it voted
-        // for another node.
-        let is_against = |disk: &VoterPromises| {
-            let follows = disk.accepted.is_some_and(|(accepted, _)| accepted == term);
-            let voted_for_other = disk.term == term && disk.vote.is_some_and(|vote| vote != leader);
-            disk.term < term || (voted_for_other && !follows)
-        };
-        let against = disks.iter().filter(|(_, disk)| is_against(disk)).count();
         // A disk that cannot be read may hold a vote for the leader, so only those against it are
         // counted.
-        if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
+        let against = disks.iter().filter(|(_, disk)| disk.is_against(leader, term)).count();
+        let has_own_disk = disks.iter().any(|(node, _)| *node == leader);
+        if voters > 0 && against * 2 >= voters && has_own_disk {
+            let subject = format!("leads term {term}");
             let found = format!("{against} of {voters} voters with no record of that on disk");
-            findings.push(
-                Violation::new(
-                    Invariant::Elect1,
-                    format!("leads term {term}"),
-                    found,
-                    "fewer than half",
-                )
-                .by(&[leader]),
-            );
+            let violation = Violation::new(Invariant::Elect1, subject, found, "fewer than half");
+            findings.push(violation.by(&[leader]));
         }
     }
     findings
@@ -87,23 +80,23 @@ pub(crate) fn check_memory(
     disk: VoterPromises,
 ) -> Option<Violation> {
     let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
-    is_behind.then(|| {
-        Violation::new(
-            Invariant::Elect2,
-            "keeps its promises in memory",
-            memory,
-            format!("{disk}, as on its disk"),
-        )
-        .by(&[node])
-    })
+    if !is_behind {
+        return None;
+    }
+
+    let subject = "keeps its promises in memory";
+    let expected = format!("{disk}, as on its disk");
+    Some(Violation::new(Invariant::Elect2, subject, memory, expected).by(&[node]))
 }
 
 /// Checks that a healthy majority has a leader (ELECT-3). `voters` is empty if no leader is
 /// required yet.
 pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Violation> {
+    if leaders > 0 || voters.is_empty() {
+        return None;
+    }
     let subject = "have been connected for longer than an election takes";
-    (leaders == 0 && !voters.is_empty())
-        .then(|| Violation::new(Invariant::Elect3, subject, "no leader", "one").by(voters))
+    Some(Violation::new(Invariant::Elect3, subject, "no leader", "one").by(voters))
 }
 
 #[cfg(test)]

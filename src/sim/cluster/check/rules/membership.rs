@@ -74,16 +74,11 @@ impl MembershipChecker {
         let mut findings = Vec::new();
         for &MemberBelief { node, incarnation, is_dead, is_up } in view {
             let mut report = |invariant: Invariant, found: &str, expected: &str| {
-                findings.push(
-                    Violation::new(
-                        invariant,
-                        "the first node's view of the second",
-                        found,
-                        expected,
-                    )
-                    .by(&[observer, node]),
-                );
+                let subject = "the first node's view of the second";
+                let violation = Violation::new(invariant, subject, found, expected);
+                findings.push(violation.by(&[observer, node]));
             };
+
             let durable = self.durable(node);
             if incarnation > durable {
                 let expected = format!("at most {durable}, the highest that it has stored");
@@ -94,11 +89,8 @@ impl MembershipChecker {
                 report(Invariant::Mem4, "a member", "none, since it was removed");
             }
             if is_up && (truth.is_gone)(node) {
-                report(
-                    Invariant::Mem1,
-                    "it alive",
-                    "dead, since it has been down for longer than detection takes",
-                );
+                let expected = "dead, since it has been down for longer than detection takes";
+                report(Invariant::Mem1, "it alive", expected);
             }
             if is_dead && (truth.is_well)(node) {
                 report(Invariant::Mem2, "it dead", "alive, since it is healthy");
@@ -123,8 +115,9 @@ fn first_difference(
     second: &[MemberBelief],
 ) -> Violation {
     let index = first.iter().zip(second).take_while(|(one, other)| one == other).count();
-    let belief = |view: &[MemberBelief]| {
-        view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string)
+    let belief = |view: &[MemberBelief]| match view.get(index) {
+        Some(belief) => belief.to_string(),
+        None => "no further member".to_owned(),
     };
     let found = format!("{} in the second view", belief(second));
     let expected = format!("{}, as in the first", belief(first));

@@ -72,17 +72,14 @@ impl ValueChecker {
         let bound = self.bounds.remove(&operation)?;
         let is_stale = found.unwrap_or(Version::ZERO) < bound && !is_excused(bound);
         self.reads += 1;
-        is_stale.then(|| {
-            let expected =
-                format!("at least {bound}, which was acknowledged before the read began");
-            Violation::new(
-                Invariant::Kv3,
-                format!("reads {}", shown(key)),
-                shown_version(found),
-                expected,
-            )
-            .by(&[coordinator])
-        })
+        if !is_stale {
+            return None;
+        }
+
+        let subject = format!("reads {}", shown(key));
+        let expected = format!("at least {bound}, which was acknowledged before the read began");
+        let violation = Violation::new(Invariant::Kv3, subject, shown_version(found), expected);
+        Some(violation.by(&[coordinator]))
     }
 
     /// Notes that the put of `version` has definitely failed.
@@ -105,11 +102,14 @@ impl ValueChecker {
         self.answers += 1;
         // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
         self.bounds.remove(&operation);
-        (took > timeout).then(|| {
-            let found = format!("a latency of {} us", took.as_micros());
-            let expected = format!("at most the timeout of {} us", timeout.as_micros());
-            Violation::new(Invariant::Kv11, "answers a client", found, expected).by(&[coordinator])
-        })
+        if took <= timeout {
+            return None;
+        }
+
+        let found = format!("a latency of {} us", took.as_micros());
+        let expected = format!("at most the timeout of {} us", timeout.as_micros());
+        let violation = Violation::new(Invariant::Kv11, "answers a client", found, expected);
+        Some(violation.by(&[coordinator]))
     }
 }
 

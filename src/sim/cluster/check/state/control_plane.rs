@@ -30,12 +30,12 @@ impl StateCheck<'_> {
     fn check_views(&self, report: &mut CheckReport) {
         let world = self.world;
         let mut checker = MembershipChecker::default();
-        for (&id, host) in world.nodes.iter() {
+        for (&id, host) in world.hosts.iter() {
             let is_full = host.full_disk().is_some();
             let logged = if is_full {
                 incarnation_on_disk(world, id)
             } else {
-                world.store(id).map(Store::incarnation)
+                world.hosts.store(id).map(Store::incarnation)
             };
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
@@ -50,11 +50,11 @@ impl StateCheck<'_> {
             && self.ring_change.is_none();
         let mut findings = Vec::new();
         let mut calm_views = Vec::new();
-        for (id, agent) in world.agents() {
+        for (id, agent) in world.hosts.agents() {
             let is_removed = |node| is_removed(agent.adopted(), node);
             let mut view = believed(agent, world.monotonic());
             // A node that is joining or about to go may have no log.
-            view.retain(|belief| world.nodes.contains_key(&belief.node) || is_removed(belief.node));
+            view.retain(|belief| world.hosts.contains(belief.node) || is_removed(belief.node));
 
             let truth = GroundTruth {
                 is_removed,
@@ -70,11 +70,11 @@ impl StateCheck<'_> {
         // The disk of a removed node is gone, and with it the proof of its incarnation.
         findings.retain(|found| {
             found.invariant != Invariant::Mem3
-                || found.nodes.iter().all(|id| world.nodes.contains_key(id))
+                || found.nodes.iter().all(|id| world.hosts.contains(*id))
         });
         report.add("MEM-1 to MEM-4", checker.beliefs, labelled(world, findings));
 
-        let results = world.running().map(|(id, label, process)| {
+        let results = world.hosts.running().map(|(id, label, process)| {
             let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
             if heard == dropped {
@@ -96,12 +96,12 @@ fn check_elections(world: &World, report: &mut CheckReport) {
     let mut logs = 0;
     let mut disks = Vec::new();
     let mut behind = Vec::new();
-    for (id, agent) in world.agents() {
-        let Some(disk) = world.store(id).and_then(written_promises) else { continue };
+    for (id, agent) in world.hosts.agents() {
+        let Some(disk) = world.hosts.store(id).and_then(written_promises) else { continue };
         logs += 1;
         behind.extend(election::check_memory(id, promises_in_memory(agent), disk));
         // A voter that has lost its votes unnoticed is not at fault.
-        let is_amnesiac = world.nodes.get(&id).is_some_and(|host| host.has_lost_unnoticed);
+        let is_amnesiac = world.hosts.get(id).is_some_and(|host| host.has_lost_unnoticed);
         if voters.contains(&id) && !is_amnesiac {
             disks.push((id, disk));
         }
@@ -120,8 +120,11 @@ fn check_elections(world: &World, report: &mut CheckReport) {
 /// other.
 fn check_chain(world: &World, report: &mut CheckReport) {
     // The newest topology comes last, so it replaces a node's record of the same epoch.
-    let records =
-        world.agents().map(|(_, agent)| agent.adopted().record()).chain([world.topology.record()]);
+    let records = world
+        .hosts
+        .agents()
+        .map(|(_, agent)| agent.adopted().record())
+        .chain([world.topology.record()]);
     let mut chain = BTreeMap::new();
     chain.extend(records.map(|record| (record.epoch, record)));
 
@@ -132,5 +135,8 @@ fn check_chain(world: &World, report: &mut CheckReport) {
 }
 
 fn labelled(world: &World, findings: impl IntoIterator<Item = Violation>) -> Vec<Violation> {
-    findings.into_iter().map(|finding| finding.with_labels(|node| world.label(node))).collect()
+    findings
+        .into_iter()
+        .map(|finding| finding.with_labels(|node| world.hosts.label(node)))
+        .collect()
 }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim_core::node::Replica;
 use kvsim_core::ring::Ring;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Invariant, Key, Level, NodeId, Version, Violation};
+use kvsim_core::types::{Entry, Invariant, Key, Level, NodeId, Replicas, Version, Violation};
 
 use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
-use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
+use crate::cluster::check::ack_history::{AckHistory, AckedWrite, KeyHistory};
 use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version};
 use crate::cluster::world::World;
@@ -23,13 +23,37 @@ struct CopyCensus<'a> {
     /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked
     /// up when they are needed.
     elsewhere: BTreeMap<Key, Vec<(NodeId, Version)>>,
+    /// For each key of the ack history, the number of replicas that hold its acknowledged version
+    /// or a newer one.
+    current: Vec<u8>,
     /// The number of all copies.
     total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
     unreadable: BTreeSet<NodeId>,
 }
 
+/// The newest acknowledged write of a key, as the census has found it.
+struct CountedWrite<'a> {
+    key: &'a Key,
+    history: &'a KeyHistory,
+    write: &'a AckedWrite,
+    /// The number of replicas that hold this version or a newer one.
+    copies: usize,
+}
+
+/// The copies that should not exist.
+struct InvalidCopies {
+    /// Values that no client has written (KV-4).
+    unwritten: Vec<Violation>,
+    /// Copies of failed puts (KV-6).
+    failed: Vec<Violation>,
+    /// Copies from before a clear (KV-7).
+    cleared: Vec<Violation>,
+}
+
 impl StateCheck<'_> {
+    /// Reads every copy once, and then compares the copies with the acknowledged writes. Returns
+    /// `None` if the check is to stop.
     pub(super) fn check_copies(
         &self,
         report: &mut CheckReport,
@@ -37,60 +61,29 @@ impl StateCheck<'_> {
     ) -> Option<()> {
         let world = self.world;
         let acks = &self.checkers.acks;
-        let failed_puts = &self.checkers.values.failed;
-        let unreadable = world.nodes.keys().copied().filter(|id| !world.is_readable(*id)).collect();
-        let mut census =
-            CopyCensus { world, acks, elsewhere: BTreeMap::new(), total: 0, unreadable };
-
-        // Every value, whether stored or returned by a read, must have been written by a client
-        // (KV-4).
-        let mut unwritten = acks.unwritten_reads.clone();
-        let mut failed = Vec::new();
+        let mut census = CopyCensus::new(world, acks);
         let mut repaired = BTreeSet::new();
-        // For each key of the ack history, the replicas that hold its acknowledged version or a
-        // newer one.
-        let mut current = vec![0_u8; acks.keys().count()];
-        for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+        let mut invalid = InvalidCopies {
+            // KV-4 covers the values that reads have returned, as well as the stored ones.
+            unwritten: acks.unwritten_reads.clone(),
+            failed: Vec::new(),
+            cleared: Vec::new(),
+        };
+
+        // Check each copy by itself, and count it.
+        for (id, label, process) in
+            world.hosts.running().filter(|(id, ..)| world.hosts.is_readable(*id))
+        {
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
-            let read = world.each_version(id, &mut |key, entry| {
-                census.total += 1;
-                let copy =
-                    || format!("{label}: holds version {} of {}", entry.version, shown(&key));
-                if failed_puts.contains(&entry.version) {
-                    failed.push(Violation::new(
-                        Invariant::Kv6,
-                        copy(),
-                        "a copy of a failed put",
-                        "none",
-                    ));
-                }
-                if entry.version <= cleared_before {
-                    let expected = format!("only versions above {cleared_before}");
-                    report.violations.push(Violation::new(
-                        Invariant::Kv7,
-                        copy(),
-                        "a copy from before a clear",
-                        expected,
-                    ));
-                }
-                if !acks.is_written(&key, &entry, world.latest_clock()) {
-                    unwritten.push(Violation::new(
-                        Invariant::Kv4,
-                        copy(),
-                        UNWRITTEN_ENTRY,
-                        WRITTEN_ENTRY,
-                    ));
-                }
+            let read = world.hosts.each_version(id, &mut |key, entry| {
+                self.check_copy(label, &key, &entry, cleared_before, &mut invalid);
                 if self.must_be_equal(&key) {
                     repaired.insert(key.clone());
                 }
-                if !world.topology.replicas(key.token()).contains(id) {
-                    census.elsewhere.entry(key).or_default().push((id, entry.version));
-                } else if let Some(position) = acks.position_if_current(&key, entry.version) {
-                    current[position] += 1;
-                }
+                census.add(id, key, entry.version);
             });
+            report.violations.append(&mut invalid.cleared);
             if let Err(error) = read {
                 let subject = format!("{label}: reads its keys");
                 let found = format!("an error ({error})");
@@ -100,46 +93,46 @@ impl StateCheck<'_> {
             }
         }
 
+        // Where the copies must be depends on whether the ring is changing.
         next_step()?;
-        let record = world.topology.record();
-        let now = world.latest_clock();
-        let acked = || {
-            let counted = acks.keys().zip(&current);
-            counted.filter_map(|((key, history), copies)| {
-                Some((key, history, history.acked.as_ref()?, usize::from(*copies)))
-            })
-        };
         if self.ring_change.is_none() {
-            census.check_orphans(report);
-            let live = acked().filter(|(_, history, ..)| !history.may_be_gone(now));
-            report.add_each(
-                "MOVE-6 (copies)",
-                live.map(|(key, _, write, copies)| census.check_count(key, write, copies)),
-            );
-            let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
-            report.add_each(
-                "KV-7",
-                deletes.map(|(key, delete)| census.check_deleted(key, delete.version)),
-            );
-            report.add_each("REP-2", repaired.iter().map(|key| census.check_equal(key)));
-        } else if let Some((stage, members)) = &record.change
-            && record.dead.is_empty()
-        {
-            // A forced removal is not checked, since it does not ask the dead.
-            let next = Ring::from_members(members, record.replicas);
-            let writes = acks.live(now).filter(|(key, write)| !acks.is_destroyed(key, write));
-            let results = writes.map(|(key, write)| census.check_move(key, write, *stage, &next));
-            report.add_each("MOVE-1 to MOVE-3", results);
+            census.check_stable_ring(&repaired, report);
+        } else {
+            census.check_changing_ring(report);
         }
+        census.check_acknowledged(report);
 
-        census.check_acknowledged(
-            acked().map(|(key, _, write, copies)| (key, write, copies)),
-            report,
-        );
         let checked = if acks.forgets_entries { 0 } else { acks.reads + census.total };
-        report.add("KV-4", checked, unwritten);
-        report.add("KV-6", failed_puts.len() as u64, failed);
+        report.add("KV-4", checked, invalid.unwritten);
+        report.add("KV-6", self.checkers.values.failed.len() as u64, invalid.failed);
         Some(())
+    }
+
+    /// Checks that the node `label` may hold `entry` at all (KV-4, KV-6, KV-7).
+    fn check_copy(
+        &self,
+        label: &str,
+        key: &Key,
+        entry: &Entry,
+        cleared_before: Version,
+        invalid: &mut InvalidCopies,
+    ) {
+        let violation = |invariant: Invariant, found: &str, expected: &str| {
+            let subject = format!("{label}: holds version {} of {}", entry.version, shown(key));
+            Violation::new(invariant, subject, found, expected)
+        };
+
+        if self.checkers.values.failed.contains(&entry.version) {
+            invalid.failed.push(violation(Invariant::Kv6, "a copy of a failed put", "none"));
+        }
+        if entry.version <= cleared_before {
+            let found = "a copy from before a clear";
+            let expected = format!("only versions above {cleared_before}");
+            invalid.cleared.push(violation(Invariant::Kv7, found, &expected));
+        }
+        if !self.checkers.acks.is_written(key, entry, self.world.latest_clock()) {
+            invalid.unwritten.push(violation(Invariant::Kv4, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+        }
     }
 
     /// Returns true if a repair has reached every node, and there was no write or hint of `key`,
@@ -153,7 +146,32 @@ impl StateCheck<'_> {
     }
 }
 
-impl CopyCensus<'_> {
+impl<'a> CopyCensus<'a> {
+    fn new(world: &'a World, acks: &'a AckHistory) -> CopyCensus<'a> {
+        let unreadable =
+            world.hosts.ids().copied().filter(|id| !world.hosts.is_readable(*id)).collect();
+        let current = vec![0; acks.keys().count()];
+        CopyCensus { world, acks, elsewhere: BTreeMap::new(), current, total: 0, unreadable }
+    }
+
+    /// Counts a copy that `node` holds.
+    fn add(&mut self, node: NodeId, key: Key, version: Version) {
+        self.total += 1;
+        if !self.world.topology.replicas(key.token()).contains(node) {
+            self.elsewhere.entry(key).or_default().push((node, version));
+        } else if let Some(position) = self.acks.position_if_current(&key, version) {
+            self.current[position] += 1;
+        }
+    }
+
+    /// Returns the newest acknowledged write of each key.
+    fn writes(&self) -> impl Iterator<Item = CountedWrite<'_>> {
+        self.acks.keys().zip(&self.current).filter_map(|((key, history), copies)| {
+            let write = history.acked.as_ref()?;
+            Some(CountedWrite { key, history, write, copies: usize::from(*copies) })
+        })
+    }
+
     /// Returns the copies of a key: first those on its replicas.
     fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> {
         let owned = self.readable(key).filter_map(|node| Some((node, self.version(node, key)?)));
@@ -161,7 +179,7 @@ impl CopyCensus<'_> {
     }
 
     fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
-        if self.unreadable.contains(&node) { None } else { self.world.version_at(node, key) }
+        if self.unreadable.contains(&node) { None } else { self.world.hosts.version_at(node, key) }
     }
 
     /// Returns the replicas of a key that can be read.
@@ -173,6 +191,38 @@ impl CopyCensus<'_> {
             .iter()
             .copied()
             .filter(|id| !self.unreadable.contains(id))
+    }
+
+    /// Checks that the copies are on their replicas and nowhere else (MOVE-6), that deletes last
+    /// (KV-7), and that the replicas of the `repaired` keys are equal (REP-2).
+    fn check_stable_ring(&self, repaired: &BTreeSet<Key>, report: &mut CheckReport) {
+        let now = self.world.latest_clock();
+        self.check_orphans(report);
+
+        let live = self.writes().filter(|counted| !counted.history.may_be_gone(now));
+        report.add_each("MOVE-6 (copies)", live.map(|counted| self.check_count(counted)));
+
+        let deletes = self.acks.acked().filter(|(key, write)| self.is_lasting_delete(key, write));
+        let results = deletes.map(|(key, delete)| self.check_deleted(key, delete.version));
+        report.add_each("KV-7", results);
+
+        report.add_each("REP-2", repaired.iter().map(|key| self.check_equal(key)));
+    }
+
+    /// Checks that a ring change keeps every acknowledged write readable (MOVE-1 to MOVE-3).
+    fn check_changing_ring(&self, report: &mut CheckReport) {
+        let record = self.world.topology.record();
+        let Some((stage, members)) = &record.change else { return };
+        // A forced removal is not checked, since it does not ask the dead.
+        if !record.dead.is_empty() {
+            return;
+        }
+
+        let next = Ring::from_members(members, record.replicas);
+        let live = self.acks.live(self.world.latest_clock());
+        let writes = live.filter(|(key, write)| !self.acks.is_destroyed(key, write));
+        let results = writes.map(|(key, write)| self.check_move(key, write, *stage, &next));
+        report.add_each("MOVE-1 to MOVE-3", results);
     }
 
     /// MOVE-6: checks that nodes hold only keys of which they are replicas.
@@ -191,13 +241,14 @@ impl CopyCensus<'_> {
                 if world.topology.is_replica(id, key.token()) {
                     continue;
                 }
-                if world.process(id).is_some_and(|process| is_behind(process.replica())) {
+                if world.hosts.process(id).is_some_and(|process| is_behind(process.replica())) {
                     *pending.entry(id).or_default() += 1;
                     continue;
                 }
 
-                let replicas = world.labels_of(world.topology.replicas(key.token()).as_slice());
-                let subject = format!("{}: holds {}", world.label(id), shown(key));
+                let replicas =
+                    world.hosts.labels_of(world.topology.replicas(key.token()).as_slice());
+                let subject = format!("{}: holds {}", world.hosts.label(id), shown(key));
                 let found = "a copy that it does not own";
                 let expected = format!("copies only on {}", replicas.join(" "));
                 violations.push(Violation::new(Invariant::Move6, subject, found, expected));
@@ -207,13 +258,15 @@ impl CopyCensus<'_> {
 
         for (id, keys) in pending {
             let noun = if keys == 1 { "key" } else { "keys" };
-            report.notes.push(format!("{} still has to hand over {keys} {noun}", world.label(id)));
+            report
+                .notes
+                .push(format!("{} still has to hand over {keys} {noun}", world.hosts.label(id)));
         }
     }
 
-    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all. It is on
-    /// `copies` of them.
-    fn check_count(&self, key: &Key, write: &AckedWrite, copies: usize) -> Option<Violation> {
+    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all.
+    fn check_count(&self, counted: CountedWrite<'_>) -> Option<Violation> {
+        let CountedWrite { key, write, copies, .. } = counted;
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
@@ -243,20 +296,17 @@ impl CopyCensus<'_> {
     fn check_deleted(&self, key: &Key, deleted: Version) -> Option<Violation> {
         let world = self.world;
         let is_stale =
-            |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
+            |id: &NodeId| !world.hosts.is_recovering(*id) && self.version(*id, key) < Some(deleted);
         let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
         if stale.len() < asked(Level::Quorum, world.topology.replicas(key.token())) {
             return None;
         }
 
         // The stale replicas are a quorum. That does harm only if one of them still shows a value.
-        let entry = |id| world.store(id)?.peek(key).ok()?;
-        let shows = |id| {
-            stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some())
-        };
-        let (id, version) =
-            self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
-        let subject = format!("{}: shows a value of {}", world.label(id), shown(key));
+        let (id, version) = self.copies(key).find(|&(id, _)| {
+            stale.contains(&id) && self.shows_value(id, key) && !self.is_overruled(id, key, deleted)
+        })?;
+        let subject = format!("{}: shows a value of {}", world.hosts.label(id), shown(key));
         Some(Violation::new(
             Invariant::Kv7,
             subject,
@@ -265,20 +315,30 @@ impl CopyCensus<'_> {
         ))
     }
 
+    /// Returns true if `node` has a value of `key` that is neither deleted nor expired.
+    fn shows_value(&self, node: NodeId, key: &Key) -> bool {
+        let Some(store) = self.world.hosts.store(node) else { return false };
+        let Ok(Some(entry)) = store.peek(key) else { return false };
+        entry.visible(self.world.now).is_some()
+    }
+
     /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands
     /// for it. That floor hides the old copy from every read that asks both, and refuses it in a
     /// hand-off.
     fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
         let has_floor = |other| {
-            let lookup =
-                self.world.store(other).and_then(|store| store.version(store.epoch(), key).ok());
+            let lookup = self
+                .world
+                .hosts
+                .store(other)
+                .and_then(|store| store.version(store.epoch(), key).ok());
             lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
         };
         // A former owner never got the delete. Its old copy reappears if corruption destroyed its
         // discard record.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
         // Nor did a new owner. It takes an old put until the first page brings the floor.
-        let has_missed = is_former_owner || self.world.is_new_owner(node, key);
+        let has_missed = is_former_owner || self.world.hosts.is_new_owner(node, key);
         (has_missed || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
     }
 
@@ -292,6 +352,7 @@ impl CopyCensus<'_> {
             is_gone
                 && self
                     .world
+                    .hosts
                     .sound_replica(*node)
                     .is_some_and(|it| it.knows_deleted(key, newest).is_some())
         };
@@ -303,7 +364,11 @@ impl CopyCensus<'_> {
         }
 
         let copy = |node: NodeId| {
-            format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node))
+            format!(
+                "{} on {}",
+                shown_version(self.version(node, key)),
+                self.world.hosts.label(node)
+            )
         };
         let copies: Vec<String> = self.readable(key).map(copy).collect();
         let subject = format!("the replicas of {} after a repair", shown(key));
@@ -322,21 +387,15 @@ impl CopyCensus<'_> {
     ) -> Option<Violation> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
-        let name = shown(key);
         let old = self.world.topology.ring().owners(key.token());
         let new = next.owners(key.token());
-        let is_confirmed = |level, owners| {
-            shortfall(level, owners, |node| write.confirmed().contains(node)).is_none()
-        };
 
-        // Writes go to both rings during the first three epochs of a change.
-        let into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
-        if matches!(into_change, Some(0..3)) {
+        // MOVE-1: writes go to both rings during the first three epochs of a change.
+        let epochs_into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
+        if matches!(epochs_into_change, Some(0..3)) {
             for (which, owners) in [("old", old), ("new", new)] {
-                if let Some((having, wanted)) =
-                    shortfall(level, owners, |node| write.confirmed().contains(node))
-                {
-                    let subject = format!("version {version} of {name} was acknowledged");
+                if let Some((having, wanted)) = missing_confirmations(write, level, owners) {
+                    let subject = format!("version {version} of {} was acknowledged", shown(key));
                     let found = format!("it confirmed by {having} of the {which} replicas");
                     return Some(Violation::new(Invariant::Move1, subject, found, wanted));
                 }
@@ -345,87 +404,70 @@ impl CopyCensus<'_> {
 
         // The remaining checks require a quorum of copies, which a write below a quorum may never
         // have had.
-        if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
+        let is_below_quorum = needed(level, old) < needed(Level::Quorum, old);
+        if is_below_quorum || missing_confirmations(write, Level::Quorum, old).is_some() {
             return None;
-        }
-        // A node that cannot be read may hold it. One that has lost it to a power loss is not at
-        // fault.
-        let holds =
-            |node| self.version(node, key) >= Some(version) || self.unreadable.contains(&node);
-        let short = |level, owners| {
-            shortfall(level, owners, |id| holds(id) || self.acks.has_lost(id, key, version))
-        };
-        // Of a write from within the change, the new owners need no more copies than its level
-        // asked for.
-        let due = if into_change.is_some() { level } else { Level::Quorum };
-        if stage >= Stage::ReadBoth
-            && short(Level::Quorum, new).is_some()
-            && let Some((having, wanted)) = short(due, new)
-        {
-            let subject = format!("the new replicas of {name} serve reads");
-            return Some(Violation::new(
-                Invariant::Move2,
-                subject,
-                format!("version {version} on {having} of them"),
-                wanted,
-            ));
         }
 
-        // Reads no longer ask the old owners, so those may drop their copies.
-        if stage >= Stage::Retiring {
-            return None;
+        // MOVE-2: the new owners must have the write before reads ask them. Of a write from within
+        // the change, they need no more copies than its level asked for.
+        let due = if epochs_into_change.is_some() { level } else { Level::Quorum };
+        if stage >= Stage::ReadBoth
+            && self.missing_copies(key, version, Level::Quorum, new).is_some()
+            && let Some((having, wanted)) = self.missing_copies(key, version, due, new)
+        {
+            let subject = format!("the new replicas of {} serve reads", shown(key));
+            let found = format!("version {version} on {having} of them");
+            return Some(Violation::new(Invariant::Move2, subject, found, wanted));
         }
-        let (having, wanted) = short(Level::Quorum, old)?;
-        let subject = format!("the old replicas of {name} still serve reads");
-        Some(Violation::new(
-            Invariant::Move3,
-            subject,
-            format!("version {version} on {having} of them"),
-            wanted,
-        ))
+
+        // MOVE-3: the old owners must keep the write until reads no longer ask them.
+        if stage < Stage::Retiring
+            && let Some((having, wanted)) = self.missing_copies(key, version, Level::Quorum, old)
+        {
+            let subject = format!("the old replicas of {} still serve reads", shown(key));
+            let found = format!("version {version} on {having} of them");
+            return Some(Violation::new(Invariant::Move3, subject, found, wanted));
+        }
+        None
     }
 
-    /// KV-1: checks that some node holds each acknowledged version, or a newer one. Each write
-    /// comes with the number of replicas that do.
-    fn check_acknowledged<'a>(
+    /// If too few `owners` hold `version` for `level`, returns how many do and how many should.
+    fn missing_copies(
         &self,
-        writes: impl Iterator<Item = (&'a Key, &'a AckedWrite, usize)>,
-        report: &mut CheckReport,
-    ) {
-        let world = self.world;
+        key: &Key,
+        version: Version,
+        level: Level,
+        owners: &Replicas,
+    ) -> Option<(usize, usize)> {
+        // A node that cannot be read may hold the version. One that has lost it to a power loss is
+        // not at fault.
+        shortfall(level, owners, |node| {
+            self.version(node, key) >= Some(version)
+                || self.unreadable.contains(&node)
+                || self.acks.has_lost(node, key, version)
+        })
+    }
+
+    /// KV-1: checks that some node holds each acknowledged version, or a newer one.
+    fn check_acknowledged(&self, report: &mut CheckReport) {
+        let mut checked = 0;
         let mut unseen = 0_u64;
-        let results = writes.map(|(key, write, copies)| {
-            let version = write.version;
-            // A tombstone can be purged once nothing older is left. A backup may bring that back.
-            let is_purged =
-                || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
-            if copies > 0
-                || self.copies(key).any(|(_, held)| held >= version)
-                || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock()))
-            {
-                return None;
+        let mut violations = Vec::new();
+        for CountedWrite { key, history, write, copies } in self.writes() {
+            checked += 1;
+            let is_held = copies > 0 || self.copies(key).any(|(_, held)| held >= write.version);
+            if is_held || self.may_be_purged(key, history, write.version) {
+                continue;
             }
 
-            let may_hold = |id: &NodeId| {
-                write.confirmed().contains(*id) || world.topology.is_replica(*id, key.token())
-            };
-            if self.unreadable.iter().any(may_hold) {
+            if self.may_be_on_unreadable_node(key, write) {
                 unseen += 1;
             } else if !self.acks.is_destroyed(key, write) {
-                let newest = self.copies(key).map(|(_, version)| version).max();
-                let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
-                let subject = format!("the newest copy of {}", shown(key));
-                let expected = format!("the acknowledged version {version} (it was on {holders})");
-                return Some(Violation::new(
-                    Invariant::Kv1,
-                    subject,
-                    shown_version(newest),
-                    expected,
-                ));
+                violations.push(self.lost_write(key, write));
             }
-            None
-        });
-        report.add_each("KV-1", results);
+        }
+        report.add("KV-1", checked, violations);
 
         if unseen > 0 {
             report.notes.push(format!(
@@ -433,4 +475,37 @@ impl CopyCensus<'_> {
             ));
         }
     }
+
+    /// Returns true if the key may have been deleted, and its tombstone purged. That needs every
+    /// older copy to be gone, except for those that a floor overrules, as from a backup.
+    fn may_be_purged(&self, key: &Key, history: &KeyHistory, version: Version) -> bool {
+        self.copies(key).all(|(node, _)| self.is_overruled(node, key, version))
+            && history.may_be_gone(self.world.latest_clock())
+    }
+
+    /// Returns true if a node that cannot be read has confirmed `write`, or is a replica of `key`.
+    fn may_be_on_unreadable_node(&self, key: &Key, write: &AckedWrite) -> bool {
+        self.unreadable.iter().any(|&node| {
+            write.confirmed().contains(node) || self.world.topology.is_replica(node, key.token())
+        })
+    }
+
+    /// Describes an acknowledged write that no node holds (KV-1).
+    fn lost_write(&self, key: &Key, write: &AckedWrite) -> Violation {
+        let newest = self.copies(key).map(|(_, version)| version).max();
+        let holders = self.world.hosts.labels_of(write.confirmed().as_slice()).join(" ");
+        let subject = format!("the newest copy of {}", shown(key));
+        let expected = format!("the acknowledged version {} (it was on {holders})", write.version);
+        Violation::new(Invariant::Kv1, subject, shown_version(newest), expected)
+    }
+}
+
+/// If too few `owners` have confirmed `write` for `level`, returns how many have and how many
+/// should.
+fn missing_confirmations(
+    write: &AckedWrite,
+    level: Level,
+    owners: &Replicas,
+) -> Option<(usize, usize)> {
+    shortfall(level, owners, |node| write.confirmed().contains(node))
 }

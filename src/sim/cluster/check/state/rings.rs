@@ -33,7 +33,7 @@ impl StateCheck<'_> {
         let world = self.world;
         let newest = world.topology.epoch().0;
         let mut results = Vec::new();
-        for (_, label, process) in world.running() {
+        for (_, label, process) in world.hosts.running() {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
             if own < newest && self.ring_change.is_none() {
@@ -95,7 +95,7 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
     let mut violations = Vec::new();
     for &token in probes {
         let owners = naive.owners(token);
-        for (&id, label) in world.labels.iter() {
+        for (&id, label) in world.hosts.labels().iter() {
             if world.topology.is_replica(id, token) != owners.contains(id) {
                 let (found, expected) = if owners.contains(id) {
                     ("no replica", "a replica")

@@ -50,7 +50,7 @@ fn key() -> Key {
 }
 
 fn store(cluster: &Cluster, id: NodeId) -> &Store {
-    cluster.world.nodes.get(&id).unwrap().process.as_ref().unwrap().replica().store()
+    cluster.world.hosts.get(id).unwrap().process.as_ref().unwrap().replica().store()
 }
 
 fn owners(cluster: &Cluster) -> Vec<NodeId> {
@@ -59,7 +59,7 @@ fn owners(cluster: &Cluster) -> Vec<NodeId> {
 
 fn stranger(cluster: &Cluster) -> NodeId {
     let owners = owners(cluster);
-    cluster.world.nodes.keys().copied().find(|id| !owners.contains(id)).unwrap()
+    cluster.world.hosts.ids().copied().find(|id| !owners.contains(id)).unwrap()
 }
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
@@ -96,7 +96,7 @@ fn detects_misplaced_copy() {
     cluster.observers.checkers.acks.on_write(&key(), &entry);
     store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
-    cluster.kill(&cluster.world.label(owners(&cluster)[0])).unwrap();
+    cluster.kill(&cluster.world.hosts.label(owners(&cluster)[0])).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"], "a node that is down is no excuse");
 }
 
@@ -108,10 +108,10 @@ fn detects_missing_copy_and_lost_key() {
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
     forget(&cluster, owners[1]);
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"]);
-    let label = cluster.world.label(stranger(&cluster));
+    let label = cluster.world.hosts.label(stranger(&cluster));
     cluster.kill(&label).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"], "a node that never had it is no excuse");
-    let label = cluster.world.label(owners[0]);
+    let label = cluster.world.hosts.label(owners[0]);
     cluster.kill(&label).unwrap();
     assert!(!found(&mut cluster).contains(&"KV-1".to_owned()), "one that may have it is");
     assert!(cluster.check().notes.iter().any(|note| note.contains("only on nodes that are down")));
@@ -140,6 +140,7 @@ fn detects_resurrected_key() {
         .delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() })
         .unwrap();
     let old = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
+
     for at in owners(&cluster) {
         forget(&cluster, at);
     }
@@ -148,6 +149,7 @@ fn detects_resurrected_key() {
         Vec::<String>::new(),
         "a tombstone may go when nothing older is left"
     );
+
     let entry = Entry { version: old, ..entry(&cluster, "value") };
     cluster.observers.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
@@ -161,7 +163,7 @@ fn detects_epoch_mismatch() {
     let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     let topology = Arc::new(Topology::new(record));
-    let replica = cluster.world.nodes.get(&NodeId(2)).unwrap().process.as_ref().unwrap().replica();
+    let replica = cluster.world.hosts.get(NodeId(2)).unwrap().process.as_ref().unwrap().replica();
     replica.stage(cluster.world.now, &Request::Fence { topology }).unwrap();
     assert_eq!(found(&mut cluster), ["RING-7"]);
 }
@@ -182,12 +184,15 @@ fn detects_inconsistent_counters() {
     let mut cluster = cluster();
     cluster.world.network.send(NodeId(1), NodeId(2), Traffic::Data);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that is nowhere");
+
     let mut cluster = self::cluster();
     cluster.world.network.arrived(true);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that was never sent");
+
     let mut cluster = self::cluster();
     cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
+
     let mut cluster = self::cluster();
     cluster.observers.metrics.ended(
         Some(NodeId(1)),
@@ -268,6 +273,7 @@ fn detects_externally_modified_files() {
             fs::copy(other.path().join("FORMAT"), at.join("FORMAT")).unwrap();
         }),
     ];
+
     for (case, words, damage) in cases {
         let root = tempfile::tempdir().unwrap();
         let mut cluster = on_files(root.path(), 1);
@@ -320,14 +326,16 @@ fn detects_forgotten_hard_state() {
         store(&cluster, id).sync().unwrap();
     }
     assert_eq!(found(&mut cluster), ["ELECT-2"]);
+
     let ballot = HardState::default();
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
         store(&cluster, id).log_ballot(&ballot.encode()).unwrap();
         store(&cluster, id).sync().unwrap();
     }
     assert_eq!(found(&mut cluster), ["ELECT-1"], "nobody's disk knows of the leader's term");
+
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
-        cluster.world.nodes.get_mut(&id).unwrap().has_lost_unnoticed = true;
+        cluster.world.hosts.get_mut(id).unwrap().has_lost_unnoticed = true;
     }
     assert_eq!(
         found(&mut cluster),
@@ -339,9 +347,9 @@ fn detects_forgotten_hard_state() {
 #[test]
 fn detects_live_node_marked_dead() {
     let mut cluster = cluster();
-    let process = cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process.take();
+    let process = cluster.world.hosts.get_mut(NodeId(3)).unwrap().process.take();
     cluster.advance(Duration::from_secs(60));
-    cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process = process;
+    cluster.world.hosts.get_mut(NodeId(3)).unwrap().process = process;
     assert!(found(&mut cluster).contains(&"MEM-2".to_owned()));
 }
 
@@ -387,7 +395,7 @@ fn joining(stage: Stage) -> (Cluster, Key, Vec<NodeId>, NodeId) {
     let record = cluster.world.topology.record();
     let (_, members) = record.change.as_ref().unwrap();
     let next = Ring::from_members(members, record.replicas);
-    let joiner = *cluster.world.nodes.keys().last().unwrap();
+    let joiner = *cluster.world.hosts.ids().last().unwrap();
     let mut keys = (0..20).map(|n: u32| Key::new(n.to_string()).unwrap());
     let key = keys.find(|key| next.owners(key.token()).contains(joiner)).unwrap();
     let old = cluster.world.topology.ring().owners(key.token()).as_slice().to_vec();
@@ -409,12 +417,14 @@ fn detects_write_confirmed_only_by_old_ring() {
         store(&cluster, *node).put(store(&cluster, *node).epoch(), &key, &entry).unwrap();
     }
     let mut told = AckedWrite::new(&entry, old, old);
+
     cluster.observers.checkers.acks.acknowledged(&key, told.clone());
     assert_eq!(
         found(&mut cluster),
         Vec::<String>::new(),
         "of what recovery found nothing is known"
     );
+
     told.guarantee = Some((cluster.world.topology.epoch(), Level::Quorum));
     told.version.counter += 1;
     cluster.observers.checkers.acks.acknowledged(&key, told);
@@ -505,7 +515,12 @@ fn aborted_joiner_is_not_holder() {
         Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory)
             .unwrap();
     cluster.start_add_node("joiner", 1.0).unwrap();
-    while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
+    while cluster
+        .world
+        .hosts
+        .topology_at(NodeId(3))
+        .is_some_and(|topology| topology.stage().is_none())
+    {
         assert!(cluster.step());
     }
     // The leader cannot reach the joiner, and gives up 500 ms after the put.
@@ -544,21 +559,25 @@ fn detects_skew_loss_without_skew() {
             via: Some(label.to_owned()),
             ..RequestOptions::default()
         };
+
         cluster.put(b"7", b"early", &via("a")).unwrap();
         cluster.skew("a", 0).unwrap();
         assert_eq!(
             cluster.world.faults.clocks_right_since(),
             cluster.now() + Duration::from_millis(900)
         );
+
         if is_skew_forgotten {
             cluster.world.faults.skew_outlived = cluster.now();
         }
         for label in ["b", "c"] {
             cluster.put(b"7", b"late", &via(label)).unwrap();
         }
+
         assert!(cluster.observers.checkers.acks.anomalies.lost_to_skew.count > 0);
         found(&mut cluster)
     };
+
     assert_eq!(lose_write(false), [""; 0]);
     assert_eq!(lose_write(true), ["KV-10"]);
 }
@@ -578,6 +597,7 @@ fn clears_prolong_a_skew() {
     for label in ["c", "b", "a"] {
         cluster.put(b"7", label.as_bytes(), &via(label)).unwrap();
     }
+
     assert!(cluster.world.faults.clocks_right_since() < cluster.now());
     assert!(cluster.observers.checkers.versions_right_since(&cluster.world) > cluster.now());
     assert_eq!(found(&mut cluster), [""; 0]);
@@ -589,7 +609,7 @@ fn detects_misdirected_and_miscounted_hints() {
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
     let now = cluster.world.now;
-    cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(
+    cluster.world.hosts.process_mut(keeper).unwrap().node.hints_mut().keep(
         stranger,
         key(),
         entry,

@@ -72,12 +72,13 @@ impl HeldVersions {
         let Some(all) = self.by_key.get_mut(key) else { return Vec::new() };
         let is_replaced = |held: &mut HeldVersion| {
             // Another node may take the name of one that is removed.
-            let Some(host) = world.nodes.get(&held.node) else { return true };
-            let found = world.held_of(held.node, key);
+            let Some(host) = world.hosts.get(held.node) else { return true };
+            let found = world.hosts.held_of(held.node, key);
             // A log that has failed does not write what is staged, so only a restart tells which
             // version is left.
-            let is_stuck = found
-                .is_some_and(|(_, is_written)| !is_written && world.wal_error(held.node).is_some());
+            let is_stuck = found.is_some_and(|(_, is_written)| {
+                !is_written && world.hosts.wal_error(held.node).is_some()
+            });
             host.process.is_some()
                 && (is_stuck || found.map(|(version, _)| version) != held.version)
         };

@@ -71,7 +71,7 @@ impl Recorder {
             let recent = self.typed.start_of_last(MAX_EVENTS / 2);
             if let Some((Some(_), sequence)) = self.held.typed(node, key)
                 && sequence < recent
-                && world.store(node).is_some()
+                && world.hosts.store(node).is_some()
             {
                 self.held.remove_typed(node, key);
             }
@@ -90,7 +90,7 @@ impl Recorder {
         // The picture of the commit needs the `store` events of its keys, from this one on.
         let mut sequences = Vec::new();
         for key in &all {
-            for (node, _) in world.processes() {
+            for (node, _) in world.hosts.processes() {
                 if let Some((Some(_), sequence)) = self.held.typed(node, key) {
                     sequences.push(sequence);
                 }
@@ -118,7 +118,7 @@ impl Recorder {
     fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.follow(world, key, replicas);
-        KeyReplicas { key: text(key), replicas: world.shared_labels(replicas) }
+        KeyReplicas { key: text(key), replicas: world.hosts.shared_labels(replicas) }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
@@ -139,7 +139,8 @@ impl Recorder {
         };
         Some(match request {
             Request::Put { key, entry, .. }
-                if is_shown(key) && world.version_at(envelope.to, key) < Some(entry.version) =>
+                if is_shown(key)
+                    && world.hosts.version_at(envelope.to, key) < Some(entry.version) =>
             {
                 let op = operation_of(envelope);
                 let cause = envelope.name();
@@ -164,7 +165,7 @@ impl Recorder {
                 self.record_all_replaced(world);
             }
             PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
-                if world.version_at(node, &key) == Some(entry.version) {
+                if world.hosts.version_at(node, &key) == Some(entry.version) {
                     let event = || store_event(world, node, &key, Some(&entry), cause);
                     self.tape.push(GroupId::Operation(op), world.now, event);
                     if self.tape.has_operation(op) {
@@ -221,7 +222,7 @@ impl Recorder {
         if !self.follows(key) {
             return;
         }
-        let held = world.version_at(node, key);
+        let held = world.hosts.version_at(node, key);
         let recorded = self.held.typed(node, key);
         let cause = if recorded.and_then(|(version, _)| version) != held {
             cause
@@ -238,7 +239,7 @@ impl Recorder {
         // that is only staged.
         let entry = match arrived {
             Some(entry) if Some(entry.version) == held => Some(Some(entry)),
-            _ => world.entry_at(node, key),
+            _ => world.hosts.entry_at(node, key),
         };
         let Some(entry) = entry else { return };
 
@@ -271,7 +272,7 @@ impl Recorder {
     fn record_replaced(&mut self, world: &World, key: &Key) {
         for HeldVersion { node, version, place } in self.held.take_replaced(world, key) {
             let event = || RecordedEvent::Replaced {
-                node: world.shared_label(node),
+                node: world.hosts.shared_label(node),
                 key: text(key),
                 version: version.map(AsText),
             };
@@ -306,7 +307,7 @@ fn store_event(
     };
     let expires_us = entry.and_then(|entry| entry.expires);
     RecordedEvent::Store {
-        node: world.shared_label(node),
+        node: world.hosts.shared_label(node),
         key: text(key),
         version,
         value,

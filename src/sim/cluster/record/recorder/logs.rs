@@ -58,10 +58,10 @@ impl LogRecorder {
         self.limit.has_changed |= is_forced;
         let is_forced = is_forced && self.limit.forced < MAX_FORCED_BYTES;
         self.limit.run(world.now, is_forced, || {
-            let share = if is_forced { RECORDS_OF_ALL_NODES / world.nodes.len().max(1) } else { 0 };
+            let share = if is_forced { RECORDS_OF_ALL_NODES / world.hosts.len().max(1) } else { 0 };
             let wanted = share.clamp(MIN_RECORDS, MAX_RECORDS);
-            self.tails.resize_with(world.nodes.len(), LogTail::default);
-            let tails = self.tails.iter_mut().zip(world.nodes.values());
+            self.tails.resize_with(world.hosts.len(), LogTail::default);
+            let tails = self.tails.iter_mut().zip(world.hosts.values());
             // The log comes first, because its tail begins anew with each process.
             let events = tails.flat_map(|(tail, host)| {
                 [tail.update(world, host, wanted), tail.cache.update(host)]
@@ -93,7 +93,7 @@ impl LogTail {
         // The files of a node that is down stay as they are, and finding their synced end takes a
         // scan.
         let synced = if is_first || size.is_some() {
-            world.synced_sequence(host, &self.follower)
+            world.dir.synced_sequence(host, &self.follower)
         } else {
             self.synced
         };
@@ -159,7 +159,11 @@ impl LogTail {
             Some(process) => {
                 process.replica().store().follow_wal(&mut self.follower, &*disk, MAX_RECORDS)
             }
-            None => self.follower.read(&*disk, &world.wal_identity(host), MAX_RECORDS),
+            None => self.follower.read(
+                &*disk,
+                &world.dir.directory.wal_identity(&host.label),
+                MAX_RECORDS,
+            ),
         };
 
         if !continues {
@@ -233,7 +237,9 @@ pub(in crate::cluster) fn describe(
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(encoded).unwrap_or_default();
             match vote {
-                Some(node) => ("ballot", format!("term {term}, vote for {}", world.label(node))),
+                Some(node) => {
+                    ("ballot", format!("term {term}, vote for {}", world.hosts.label(node)))
+                }
                 None => ("ballot", format!("term {term}")),
             }
         }

@@ -97,10 +97,10 @@ impl KeySampler {
         };
 
         // Read the logs of the nodes that are down.
-        for host in world.nodes.values().filter(|host| host.process.is_none()) {
+        for host in world.hosts.values().filter(|host| host.process.is_none()) {
             WalFollower::default().read_each(
                 &*world.dir.disk(),
-                &world.wal_identity(host),
+                &world.dir.directory.wal_identity(&host.label),
                 usize::MAX,
                 &mut |record| {
                     if let RecordBody::Version { key, entry } = &record.body
@@ -115,9 +115,9 @@ impl KeySampler {
 
         // Ask the running nodes.
         for (key, mut known) in newest {
-            for &node in world.nodes.keys() {
-                let Some(version) = world.version_at(node, &key) else { continue };
-                match world.entry_at(node, &key).flatten() {
+            for &node in world.hosts.ids() {
+                let Some(version) = world.hosts.version_at(node, &key) else { continue };
+                match world.hosts.entry_at(node, &key).flatten() {
                     Some(entry) => keep_newer(&mut known, &entry),
                     // An entry that is only staged cannot be read, and keeps its dot.
                     None => known = known.max(Some((version, true))),
@@ -131,7 +131,7 @@ impl KeySampler {
 
     /// Adds the keys that reappeared because `node` lost their tombstones in a power loss.
     pub fn on_restart(&mut self, world: &World, node: NodeId) {
-        let crashed = world.nodes.get(&node).and_then(|host| host.crashed_log.as_ref());
+        let crashed = world.hosts.get(node).and_then(|host| host.crashed_log.as_ref());
         if !crashed.is_some_and(|crashed| crashed.is_power_loss) {
             return;
         }
@@ -218,7 +218,7 @@ mod tests {
         let (cluster, _) =
             Cluster::open(ClusterConfig { nodes: 1, ..ClusterConfig::default() }, Backing::Memory)
                 .unwrap();
-        let store = cluster.world.processes().next().unwrap().1.replica().store();
+        let store = cluster.world.hosts.processes().next().unwrap().1.replica().store();
         let entry = Entry::new(Some([1].into()), Version { time: Time(1), ..Version::ZERO }, None);
         for (numbers, zeros) in [(0..3_000_u32, 1), (3_000..40_000, 5)] {
             numbers.for_each(|number| {

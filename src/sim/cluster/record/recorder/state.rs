@@ -86,9 +86,9 @@ impl StateRecorder {
         let new = &self.faults;
         tape.keep(world.now, if_new(Some(network_event(&old)), network_event(new)));
 
-        self.nodes.retain(|id, _| world.nodes.contains_key(id));
-        for (id, host) in world.nodes.iter() {
-            let faults = world.faults_of(*id).iter().map(Fault::short).collect();
+        self.nodes.retain(|id, _| world.hosts.contains(*id));
+        for (id, host) in world.hosts.iter() {
+            let faults = world.faults.of_node(*id, &world.hosts).iter().map(Fault::short).collect();
             let node =
                 RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
@@ -110,9 +110,9 @@ impl StateRecorder {
 
     /// Records changed metrics, subject to the rate limit.
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
-        let label = |id| world.shared_label(id);
+        let label = |id| world.hosts.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
-            let changed = world.running().filter_map(|(id, _, process)| {
+            let changed = world.hosts.running().filter_map(|(id, _, process)| {
                 let event = figures_event(&process.node, label);
                 if_new(self.figures.insert(id, event.clone()), event)
             });
@@ -126,7 +126,10 @@ impl StateRecorder {
         // Without its last figures the next ones are recorded, even if they are the same.
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;
-            tape.keep(world.now, [RecordedEvent::Uncounted { node: world.shared_label(node) }]);
+            tape.keep(
+                world.now,
+                [RecordedEvent::Uncounted { node: world.hosts.shared_label(node) }],
+            );
         }
     }
 
@@ -140,7 +143,7 @@ impl StateRecorder {
         let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
         samples.next = world.now + Duration::from_micros(MIN_INTERVAL.as_micros() << doublings);
 
-        let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
+        let busy = world.hosts.values().filter(|host| host.queue.len() > 0);
         let event = RecordedEvent::Queues {
             lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect(),
         };
@@ -163,12 +166,12 @@ impl StateRecorder {
             self.record_queues(world, tape, is_forced);
         }
 
-        let label = |id| world.shared_label(id);
+        let label = |id| world.hosts.shared_label(id);
         self.views_limit.run(world.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
             // Nodes with equal views share one event.
             let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
-            for (id, name, process) in world.running() {
+            for (id, name, process) in world.hosts.running() {
                 let view = view_of(&process.node, world.monotonic(), label);
                 if old.get(name) != Some(&view) {
                     changed.entry(view.clone()).or_default().push(label(id));
@@ -187,7 +190,9 @@ impl Recorder {
     /// Detects that a node has learned of a new leader or term, which nodes do not report.
     pub fn after_agent(&mut self, world: &World) {
         let Some(id) = self.active_agent.take() else { return };
-        let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
+        let (Some(agent), Some(host)) = (world.hosts.agent(id), world.hosts.get(id)) else {
+            return;
+        };
         let is_recorded = self.state.views.get(&host.label).is_some_and(|view| {
             view.leader.is_some() == agent.leader().is_some()
                 && view.term == agent.election().term()

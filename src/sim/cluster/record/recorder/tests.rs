@@ -51,10 +51,10 @@ impl Session {
 
     fn look(&mut self) {
         let world = &self.cluster.world;
-        let nodes = world.processes().map(|(node, process)| {
+        let nodes = world.hosts.processes().map(|(node, process)| {
             (
-                world.shared_label(node),
-                (process.replica().store().stats().keys, world.versions_at(node)),
+                world.hosts.shared_label(node),
+                (process.replica().store().stats().keys, world.hosts.versions_at(node)),
             )
         });
         let sequence = self.cluster.observers.recorder.as_ref().unwrap().tape.sequence;
@@ -164,6 +164,7 @@ fn recording_is_true_at_each_moment_of_load_faults_and_ring_changes() {
     session.run_and_watch(|cluster| {
         cluster.remove_node("node3", false).and_then(|_| cluster.add_node("node3", 1.0))
     });
+
     // By then the tombstones can go.
     session.cluster.advance(Duration::from_secs(120));
     session.run_and_watch(Cluster::repair);

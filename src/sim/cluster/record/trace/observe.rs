@@ -26,23 +26,14 @@ impl Sink for Trace {
         match observation {
             Observation::Sent { envelope, .. } => {
                 if envelope.travels() {
-                    self.record_message(
-                        now,
-                        envelope,
-                        [envelope.from, envelope.to],
-                        EventKind::Send,
-                        message_digest(envelope),
-                    );
+                    let ends = [envelope.from, envelope.to];
+                    let digest = message_digest(envelope);
+                    self.record_message(now, envelope, ends, EventKind::Send, digest);
                 }
             }
             Observation::Duplicated(envelope) => {
-                self.record_message(
-                    now,
-                    envelope,
-                    [envelope.from, envelope.to],
-                    EventKind::Duplicate,
-                    0,
-                );
+                let ends = [envelope.from, envelope.to];
+                self.record_message(now, envelope, ends, EventKind::Duplicate, 0);
             }
             Observation::Receiving { envelope, number, .. } if envelope.travels() => {
                 // The message was hashed when it was sent, so its number identifies it.
@@ -50,22 +41,13 @@ impl Sink for Trace {
                 self.keep_message(now, envelope, [envelope.to, envelope.from], EventKind::Deliver);
             }
             Observation::Receiving { envelope, .. } => {
-                self.record_message(
-                    now,
-                    envelope,
-                    [envelope.to, envelope.from],
-                    EventKind::Local,
-                    0,
-                );
+                let ends = [envelope.to, envelope.from];
+                self.record_message(now, envelope, ends, EventKind::Local, 0);
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                self.record(message_event(
-                    now,
-                    envelope,
-                    [envelope.to, envelope.from],
-                    EventKind::Drop,
-                ));
+                let ends = [envelope.to, envelope.from];
+                self.record(message_event(now, envelope, ends, EventKind::Drop));
             }
             Observation::Lost { envelope, cause, .. } => {
                 let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };

@@ -19,6 +19,7 @@ fn vote_must_be_unique_and_durable() {
     let mut checker = ElectionChecker::default();
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty());
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty(), "told twice is told once");
+
     assert_eq!(
         invariants(checker.on_vote(A, C, 4, promised(4, Some(C)))),
         ["ELECT-1"],
@@ -34,6 +35,7 @@ fn vote_must_be_unique_and_durable() {
         ["ELECT-1"],
         "another on the disk"
     );
+
     assert_eq!(checker.promises, 5);
 }
 
@@ -77,6 +79,7 @@ fn detects_stale_message_effect_and_term_regression() {
         leader: (leader, false),
         committed: Epoch(1),
     };
+
     assert_eq!(checker.on_message(A, 4, &held(5, None), &held(5, None)), None);
     assert_eq!(
         checker.on_message(A, 6, &held(5, None), &held(6, Some(B))),
@@ -112,6 +115,7 @@ fn silently_lost_vote_may_be_recast() {
 #[test]
 fn only_recast_vote_excuses_second_leader() {
     let (mut elections, voter) = (ElectionChecker::default(), NodeId(3));
+
     for candidate in [NodeId(1), NodeId(2)] {
         elections.on_lost(voter);
         assert!(

@@ -37,9 +37,11 @@ fn claim(key: &Key) -> QuorumClaim<'_> {
 fn topologies_form_one_chain() {
     let mut checker = begin(&record(4, &[1, 2], None));
     let next = record(5, &[1, 2], Some((Stage::Fencing, &[1, 2, 3])));
+
     assert_eq!(checker.on_agreed(NodeId(1), &next), None);
     assert_eq!(checker.on_agreed(NodeId(2), &next), None, "another hears of it");
     assert_eq!(checker.record(Epoch(5)), Some(&next));
+
     assert_eq!(
         invariants(checker.on_agreed(NodeId(2), &record(5, &[1, 2], None))),
         ["ELECT-1"],
@@ -50,6 +52,7 @@ fn topologies_form_one_chain() {
         None,
         "from before the checker began"
     );
+
     assert_eq!(checker.on_agreed(NodeId(1), &record(6, &[1, 2], None)), None);
     assert!(checker.is_abort(Epoch(6)));
     assert!(!checker.is_abort(Epoch(5)));
@@ -60,6 +63,7 @@ fn topologies_form_one_chain() {
 fn write_needs_quorum_in_both_sets() {
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::Copying, &[3, 4]))));
     let key = Key::new(*b"key").unwrap();
+
     let write = claim(&key);
     assert!(checker.on_acknowledged(&write, |_| true).is_empty());
     assert_eq!(
@@ -72,9 +76,11 @@ fn write_needs_quorum_in_both_sets() {
         ["MOVE-1"],
         "one old one does"
     );
+
     let one = QuorumClaim { level: Level::One, ..write };
     assert!(checker.on_acknowledged(&one, |node| node.0 % 2 == 0).is_empty());
     assert_eq!(checker.writes, 4);
+
     checker.insert(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
     assert!(checker.on_acknowledged(&write, |_| false).is_empty(), "only the new ones count");
 }
@@ -120,6 +126,7 @@ fn only_current_or_pending_owners_accept_writes() {
             .filter(|node| checker.on_taken(NodeId(*node), Epoch(4), Token(7)).is_none())
             .collect()
     };
+
     let mut checker = begin(&record(4, &[1, 2], None));
     assert_eq!(takers(&checker), [1, 2]);
     assert_eq!(invariants(checker.on_taken(NodeId(3), Epoch(4), Token(7))), ["RING-6"]);
@@ -128,8 +135,10 @@ fn only_current_or_pending_owners_accept_writes() {
         None,
         "no ring that the checker knows"
     );
+
     checker.insert(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
     assert_eq!(takers(&checker), [1, 2, 3, 4]);
+
     checker.insert(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
     assert_eq!(takers(&checker), [3, 4], "the old ones only hand over");
 }

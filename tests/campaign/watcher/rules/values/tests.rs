@@ -61,6 +61,7 @@ fn detects_stored_failed_write_and_version_regression() {
     let mut checker = VersionChecker::default();
     assert_eq!(VersionChecker::on_failed(A, at(5), &[]), None);
     assert_eq!(VersionChecker::on_failed(A, at(6), &[B]).unwrap().invariant.name(), "KV-6");
+
     let has_failed = |version| version == at(5);
     assert_eq!(checker.on_merged(B, None, Some(at(4)), has_failed), None);
     assert_eq!(

@@ -146,11 +146,13 @@ fn stored_indeterminate_write_causes_skew_loss() {
         let ahead = entry("ahead", 1, 500);
         let start = begin(&acks, 10, &[]);
         acks.on_indeterminate(&key(), &ahead, &start, Time(15));
+
         let start = begin(&acks, 20, &[]);
         let late = entry("late", 2, 20);
         let acknowledged = AckedWrite::new(&late, nodes(&[2, 3]), nodes(&[1, 2, 3]));
         let newer = newer.map(|time| Version { time: Time(time), ..ahead.version });
         acks.on_stored(&key(), acknowledged, start, newer, Time(21));
+
         assert_eq!(counts(&acks), (lost, 0), "{newer:?}");
         let loss = acks.anomalies.lost_to_skew.newest.front();
         assert_eq!(

@@ -43,6 +43,7 @@ fn believed_incarnation_must_be_durable() {
 fn views_must_match_ground_truth() {
     let mut checker = MembershipChecker::default();
     checker.on_disk(B, 3);
+
     assert_eq!(
         invariants(checker.on_view(A, &believed(3, false), &facts([true, false, false]))),
         ["MEM-4"]
@@ -59,6 +60,7 @@ fn views_must_match_ground_truth() {
         invariants(checker.on_view(A, &believed(3, false), &facts([false, false, true]))),
         ["MEM-1"]
     );
+
     assert!(checker.on_view(A, &believed(3, true), &facts([false, false, true])).is_empty());
     assert_eq!(checker.beliefs, 5);
 }

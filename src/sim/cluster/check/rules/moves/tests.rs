@@ -24,6 +24,7 @@ fn change_must_follow_stage_order() {
     let step = |from, to| {
         wrong_step(&record(1, old, from), &record(2, old, to)).map(|it| it.invariant.name())
     };
+
     let at = |stage| Some((stage, new));
     assert_eq!(step(None, at(Stage::Fencing)), None);
     assert_eq!(step(None, at(Stage::Copying)), Some("MOVE-4"), "a stage is left out");
@@ -41,6 +42,7 @@ fn change_must_follow_stage_order() {
         Some("MOVE-5"),
         "another change"
     );
+
     let over = |from: Stage, ring: &[u32]| {
         wrong_step(&record(1, old, at(from)), &record(2, ring, None)).map(|it| it.invariant.name())
     };

@@ -29,6 +29,7 @@ fn quorum_read_must_see_quorum_write() {
         checker.on_request(operation, &key(), Level::Quorum);
     }
     checker.on_request(4, &key(), Level::One);
+
     assert_eq!(found(&mut checker, 1, 5), None, "the write at ONE may be missed");
     assert_eq!(found(&mut checker, 2, 4), Some("KV-3"));
     assert_eq!(

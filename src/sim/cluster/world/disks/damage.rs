@@ -1,0 +1,188 @@
+//! Damages the files of a node: power loss, bit rot, wiping, and restoring a backup.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::protocol::election::HardState;
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::directory::WalSummary;
+use kvsim_core::storage::disk::{Disk, DiskFile, MemoryDisk};
+use kvsim_core::storage::record::FRAME_BYTES;
+use kvsim_core::storage::store::{RecoveredState, StoreOptions};
+use kvsim_core::storage::wal::WalOptions;
+
+use super::ClusterDir;
+use crate::api::DiskCorruption;
+
+impl ClusterDir {
+    /// Drops what a crashed node had not synced, and returns the number of those bytes. It clears
+    /// the node's disk faults.
+    pub(crate) fn cut_power(&mut self, label: &str) -> Result<u64, StorageError> {
+        let disk = self.disk_of(label);
+        // Injected faults are meant for the node, not for the simulator's own writes.
+        disk.clear_faults();
+        // The new boot id comes first: a node that has lost data without knowing it would answer
+        // reads.
+        self.count_power_loss(label)?;
+        let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
+        let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
+
+        let shared: &dyn Any = &*self.directory.disk;
+        if let Some(lost) = &mut self.lost_names
+            && let Some(memory) = shared.downcast_ref::<MemoryDisk>()
+        {
+            *lost += memory.lose_unsynced_names(label, &mut || self.crash_rng.below(2) == 0);
+        }
+        Ok(unsynced_bytes)
+    }
+
+    /// Lets later power losses undo some of the directory changes that were not synced.
+    pub(crate) fn make_names_volatile(&mut self) {
+        self.lost_names.get_or_insert(0);
+    }
+
+    /// Returns the number of directory changes undone by power losses.
+    pub(crate) fn lost_names(&self) -> u64 {
+        self.lost_names.unwrap_or(0)
+    }
+
+    /// Corrupts the files of a crashed node. It clears the node's disk faults, because they would
+    /// fail these writes.
+    pub(crate) fn corrupt(
+        &mut self,
+        label: &str,
+        damage: DiskCorruption,
+        backup: Option<&BTreeMap<String, Vec<u8>>>,
+        options: StoreOptions,
+    ) -> std::io::Result<()> {
+        let disk = self.disk_of(label);
+        disk.clear_faults();
+        match damage {
+            DiskCorruption::Rot => self.rot(&*disk, label, options),
+            DiskCorruption::Wiped => wipe(&*disk, label),
+            DiskCorruption::Backup => restore(&*disk, label, backup),
+        }
+    }
+
+    /// Flips a random bit in a node's log, but none that would take an accepted topology unnoticed.
+    ///
+    /// Damage to the records of the last sync looks like a torn tail, and is outside the fault
+    /// contract. The checkers allow for a write or a vote that is lost in this way. But if an epoch
+    /// gets two topologies, no invariant holds.
+    fn rot(&mut self, disk: &dyn Disk, label: &str, options: StoreOptions) -> std::io::Result<()> {
+        let segments: Vec<String> =
+            disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
+        let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
+        let before =
+            self.after_power_loss(label, options.clone()).and_then(|(_, state)| accepted(state));
+
+        // This terminates, because a corrupt segment header is always detected.
+        loop {
+            let index = self.crash_rng.below(segments.len().max(1) as u64) as usize;
+            let Some(segment) = segments.get(index) else {
+                return Ok(());
+            };
+            let file = disk.open(&format!("{label}/{segment}"))?;
+            let size = file.size()?;
+            let offset = self.crash_rng.below(size.max(1));
+            if size == 0 {
+                return Ok(());
+            }
+            let bit = self.crash_rng.below(8);
+            flip_bit(&*file, offset, bit)?;
+
+            let Some((_, state)) = self.after_power_loss(label, options.clone()) else {
+                return Ok(());
+            };
+            if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
+                return Ok(());
+            }
+
+            // This flip would lose an accepted topology unnoticed, so undo it and try another.
+            flip_bit(&*file, offset, bit)?;
+        }
+    }
+
+    /// Lets a bit rot in one of a running node's records, which end at `ends`. Returns false if it
+    /// finds no synced record in which recovery would notice that.
+    pub(crate) fn rot_record(&mut self, label: &str, mut ends: Vec<(Arc<str>, u64)>) -> bool {
+        ends.retain(|(file, end)| self.synced(label, file) >= Some(*end));
+
+        while !ends.is_empty() {
+            let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
+            // No record is shorter than its frame.
+            let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
+            let bit = self.crash_rng.below(8);
+            // Damage to the records of the last sync looks like a torn tail, and is outside the
+            // fault contract.
+            if self.would_notice(label, &file, offset, bit) {
+                self.disk_of(label).set_rot(&file, offset, bit);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Writes the bit that has rotted under a node to its file.
+    pub(crate) fn persist_rot(&self, file: &str, offset: u64, bit: u64) {
+        // The shared disk has no injected faults. If it fails, the node has lost less than the
+        // checkers allow.
+        let _ = self.disk().open(file).and_then(|file| flip_bit(&*file, offset, bit));
+    }
+
+    /// Returns true if every later start of a node would notice that this bit of a synced record is
+    /// flipped.
+    fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
+        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else {
+            return false;
+        };
+        if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
+            return false;
+        }
+        let wal = WalSummary::read(
+            Arc::new(image),
+            self.directory.wal_identity(label),
+            WalOptions::default(),
+        );
+        wal.is_err_and(|error| error.is_damage())
+    }
+}
+
+/// Replaces the directory of a node with its backup, or with an empty one.
+fn restore(
+    disk: &dyn Disk,
+    label: &str,
+    backup: Option<&BTreeMap<String, Vec<u8>>>,
+) -> std::io::Result<()> {
+    wipe(disk, label)?;
+    disk.create_dir(label)?;
+    disk.sync_dir("")?;
+
+    for (name, bytes) in backup.into_iter().flatten() {
+        let file = disk.create(name)?;
+        file.append(bytes)?;
+        file.sync()?;
+    }
+    disk.sync_dir(label)
+}
+
+/// Removes the directory of a node, so that no later power loss brings back any of its entries.
+fn wipe(disk: &dyn Disk, label: &str) -> std::io::Result<()> {
+    disk.sync_dir(label)?;
+    disk.remove_dir_all(label)?;
+    disk.sync_dir("")
+}
+
+/// Flips one bit of the byte at `offset`, which must be inside the file.
+fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
+    let mut rest = vec![0; (file.size()? - offset) as usize];
+    file.read_at(offset, &mut rest)?;
+    rest[0] ^= 1 << bit;
+
+    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is
+    // appended again.
+    file.truncate(offset)?;
+    file.append(&rest)?;
+    file.sync()
+}

@@ -1,0 +1,396 @@
+//! All hosts of a cluster, and what can be seen on them: labels, processes, beliefs and data.
+//!
+//! These queries take no virtual time and change nothing. A query that also needs the clock, the
+//! committed topology or the faults belongs to the [`World`](super::World).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::error::outcome;
+use kvsim_core::node::{MemberHealth, Node, Rejection, Replica};
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::protocol::envelope::Envelope;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::store::Store;
+use kvsim_core::types::{Entry, ErrorCode, Key, NodeId, TokenRange, Value, Version};
+
+use super::host::{Host, HostProcess};
+use super::node_map::NodeMap;
+use crate::api::recording::Label;
+use crate::api::{Absence, Error};
+
+/// The hosts, ordered by node id.
+///
+/// Every host has an entry in `labels`, and that entry stays when the host is removed.
+#[derive(Debug, Default)]
+pub struct Hosts {
+    hosts: NodeMap<Host>,
+    /// The label of every node that ever existed, for the trace.
+    labels: NodeMap<Arc<str>>,
+}
+
+impl Hosts {
+    /// Adds a host that is down.
+    pub(super) fn insert(&mut self, member: &Member) {
+        self.labels.insert(member.id, Arc::clone(&member.label));
+        self.hosts.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
+    }
+
+    pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {
+        self.hosts.remove(&id)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Host> {
+        self.hosts.get(&id)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Host> {
+        self.hosts.get_mut(&id)
+    }
+
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
+        self.hosts.contains_key(&id)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.hosts.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.hosts.is_empty()
+    }
+
+    /// Returns the nodes that have a host, up or down, in ascending order.
+    pub fn ids(&self) -> std::slice::Iter<'_, NodeId> {
+        self.hosts.keys()
+    }
+
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
+        self.hosts.iter()
+    }
+
+    pub(crate) fn values(&self) -> std::slice::Iter<'_, Host> {
+        self.hosts.values()
+    }
+
+    /// Returns the nodes that are up.
+    pub(crate) fn nodes_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.hosts.values_mut().filter_map(Host::node_mut)
+    }
+
+    /// Returns the ids of the hosts that pass `filter`, ascending.
+    pub(crate) fn ids_where(&self, filter: impl Fn(NodeId, &Host) -> bool) -> Vec<NodeId> {
+        self.iter().filter(|(id, host)| filter(**id, host)).map(|(id, _)| *id).collect()
+    }
+}
+
+/// Labels.
+impl Hosts {
+    /// Returns the label of every node that ever existed.
+    pub(crate) fn labels(&self) -> &NodeMap<Arc<str>> {
+        &self.labels
+    }
+
+    /// Returns the label of a node, or its id if it never had a host.
+    pub fn label(&self, node: NodeId) -> String {
+        match self.labels.get(&node) {
+            Some(label) => String::from(&**label),
+            None => node.0.to_string(),
+        }
+    }
+
+    pub(crate) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+        nodes.into_iter().map(|node| self.label(*node)).collect()
+    }
+
+    pub(crate) fn shared_label(&self, node: NodeId) -> Label {
+        self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
+    }
+
+    pub(crate) fn shared_labels(&self, nodes: &[NodeId]) -> Vec<Label> {
+        nodes.iter().map(|node| self.shared_label(*node)).collect()
+    }
+
+    /// Returns the labels of all nodes, sorted.
+    pub(crate) fn members(&self) -> Vec<String> {
+        let mut labels = self.labels_of(self.ids());
+        labels.sort_unstable();
+        labels
+    }
+
+    /// Returns the labels of the nodes that are down.
+    pub fn down_nodes(&self) -> Vec<String> {
+        self.labels_of(self.ids().filter(|id| self.is_down(**id)))
+    }
+
+    /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
+    pub(crate) fn given_up(&self) -> Vec<String> {
+        self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
+    }
+
+    /// Returns the node with exactly this label, or E133.
+    pub(crate) fn find(&self, label: &str) -> Result<NodeId, Error> {
+        match self.iter().find(|(_, host)| *host.label == *label) {
+            Some((id, _)) => Ok(*id),
+            None => Err(Error::UnknownNode { label: label.to_owned(), known: self.members() }),
+        }
+    }
+
+    /// Like [`Hosts::find`], but returns E136 if the node is down.
+    pub(crate) fn find_running(&self, label: &str) -> Result<NodeId, Error> {
+        let id = self.find(label)?;
+        if self.is_down(id) { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(id) }
+    }
+
+    /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that
+    /// does not serve.
+    pub(crate) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
+        let id = self.find(label)?;
+        match self.get(id) {
+            Some(host) if host.is_retiring => {
+                Err(Error::UnknownNode { label: label.into(), known: self.members() })
+            }
+            Some(host) if host.is_serving() => Ok(id),
+            _ => Err(Error::NodeDown { label: label.to_owned() }),
+        }
+    }
+
+    /// Returns the error for a command that the rules of administration refuse.
+    pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
+        outcome::rejected(rejection, &|node| self.label(node))
+    }
+}
+
+/// Processes and their disks.
+impl Hosts {
+    /// Returns the process of a node that is up.
+    pub fn process(&self, id: NodeId) -> Option<&HostProcess> {
+        self.get(id)?.process.as_ref()
+    }
+
+    pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
+        self.get_mut(id)?.process.as_mut()
+    }
+
+    /// Returns the process of a node, unless it has been killed or replaced since `generation`.
+    pub(crate) fn same_process(&self, id: NodeId, generation: u64) -> Option<&HostProcess> {
+        self.get(id).filter(|host| host.generation == generation)?.process.as_ref()
+    }
+
+    /// Returns the processes of the nodes that are up.
+    pub fn processes(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
+        self.iter().filter_map(|(id, host)| Some((*id, host.process.as_ref()?)))
+    }
+
+    /// Returns the nodes that are up, each with its label.
+    pub(crate) fn running(&self) -> impl Iterator<Item = (NodeId, &str, &HostProcess)> {
+        self.iter().filter_map(|(id, host)| Some((*id, &*host.label, host.process.as_ref()?)))
+    }
+
+    /// Returns true if a node has no process.
+    pub fn is_down(&self, id: NodeId) -> bool {
+        self.process(id).is_none()
+    }
+
+    /// Returns true if the process that sent a message no longer runs.
+    pub(super) fn has_sender_ended(&self, envelope: &Envelope) -> bool {
+        self.process(envelope.from).is_none_or(|process| process.node.run() != envelope.run)
+    }
+
+    /// Returns true if a node is up and has lost data that is not restored yet.
+    pub fn is_recovering(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(Host::is_recovering)
+    }
+
+    /// Returns the replica of a node that is up and is not recovering lost data.
+    pub fn sound_replica(&self, node: NodeId) -> Option<&Replica> {
+        self.process(node).map(HostProcess::replica).filter(|replica| !replica.is_recovering())
+    }
+
+    /// Returns the store of a node that is up.
+    pub fn store(&self, id: NodeId) -> Option<&Store> {
+        Some(self.process(id)?.replica().store())
+    }
+
+    /// Returns true if a node is up and its log has not failed. The table of a failed log has
+    /// entries that are on no disk.
+    pub fn is_readable(&self, node: NodeId) -> bool {
+        self.store(node).is_some_and(|store| store.failure().is_none())
+    }
+
+    /// Returns the error that has stopped the log of a node that is up.
+    pub fn wal_error(&self, id: NodeId) -> Option<StorageError> {
+        self.store(id)?.failure()
+    }
+
+    /// Returns the reason why the log of a node takes no writes, if there is one.
+    pub(crate) fn wal_absence(&self, id: NodeId) -> Option<Absence> {
+        let is_full = self.wal_error(id)?.code() == ErrorCode::DiskFull;
+        Some(if is_full { Absence::ReadOnly } else { Absence::Stopped })
+    }
+
+    /// Returns true if the log of a node has stopped, and no injected fault explains that.
+    pub(crate) fn has_real_disk_failure(&self, id: NodeId) -> bool {
+        self.wal_error(id).is_some() && self.get(id).is_some_and(|host| !host.had_disk_fault)
+    }
+
+    /// Returns E120 if every node that is up has a full disk. Then no node can take a write or
+    /// vote.
+    pub(crate) fn check_room(&self) -> Result<(), Error> {
+        if self.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
+            return Ok(());
+        }
+
+        // If all nodes are down, a full disk is not the reason why nothing can be written.
+        let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
+        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
+    }
+
+    /// Returns the size of the logs of the nodes that are up.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.processes().map(|(_, process)| process.replica().store().log_bytes()).sum()
+    }
+
+    /// Returns true if a node is up and has a backup with its present topology.
+    pub fn has_current_backup(&self, label: &str) -> bool {
+        let Some(host) = self.find(label).ok().and_then(|id| self.get(id)) else {
+            return false;
+        };
+        let Some((epoch, _)) = &host.backup else { return false };
+        host.process.as_ref().is_some_and(|process| *epoch == process.replica().topology_epoch())
+    }
+
+    /// Returns true if some node has started on a corrupt disk without noticing.
+    pub fn has_unnoticed_loss(&self) -> bool {
+        self.values().any(|host| host.has_lost_unnoticed)
+    }
+}
+
+/// Each node's own view of the membership, the election and the topology.
+impl Hosts {
+    /// Returns the agent of a node that is up.
+    pub fn agent(&self, node: NodeId) -> Option<&Agent> {
+        self.process(node).map(HostProcess::agent)
+    }
+
+    /// Returns the agents of the nodes that are up.
+    pub fn agents(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
+        self.running().map(|(id, _, process)| (id, process.agent()))
+    }
+
+    /// Returns true if the failure detector of `observer` considers `node` alive.
+    pub fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
+        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
+    }
+
+    /// Returns the health of a member. The operator sees its true state, so it is never only
+    /// suspected.
+    pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
+        MemberHealth {
+            is_up: !self.is_down(id),
+            is_suspect: false,
+            has_lost_vote: self.has_lost_vote(id),
+        }
+    }
+
+    /// Returns the current term of a node, or 0 if it is down.
+    pub fn term_of(&self, node: NodeId) -> u64 {
+        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
+    }
+
+    pub(crate) fn is_ready_to_lead(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
+    }
+
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced
+    /// records.
+    pub fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
+    }
+
+    /// Returns the topology that `node` has adopted.
+    pub fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
+        Some(self.process(node)?.replica().topology())
+    }
+
+    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+    pub fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
+        self.topology_at(node).is_some_and(|topology| {
+            matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
+                && topology.is_replica(node, key.token())
+                && !topology.ring().owners(key.token()).contains(node)
+        })
+    }
+}
+
+/// Keys and versions.
+impl Hosts {
+    /// Returns the version of `key` on a running node, and true if it is in the log and not only
+    /// staged.
+    pub fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
+        let store = self.store(node)?;
+        let lookup = store.version(store.epoch(), key).ok()?;
+        Some((lookup.found?, lookup.staged.is_none()))
+    }
+
+    /// Returns the version of `key` on a running node.
+    pub fn version_at(&self, node: NodeId, key: &Key) -> Option<Version> {
+        self.held_of(node, key).map(|(version, _)| version)
+    }
+
+    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged,
+    /// so that a kill would take it.
+    pub fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
+        if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
+            return None;
+        }
+        self.store(node)?.peek(key).ok()
+    }
+
+    /// Reads a node's value of a key, bypassing its cache.
+    pub(crate) fn stored_value(&self, node: NodeId, key: &Key) -> Result<Option<Value>, Error> {
+        let Some(store) = self.store(node) else { return Ok(None) };
+        Ok(store.peek(key)?.and_then(|entry| entry.value))
+    }
+
+    /// Returns the newest entry of `key` on the nodes that can read it.
+    pub(super) fn newest_entry(&self, key: &Key) -> Option<Entry> {
+        let entries = self.ids().filter_map(|node| self.store(*node)?.peek(key).ok()?);
+        entries.max_by_key(|entry| entry.version)
+    }
+
+    /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the
+    /// cache and the counters.
+    pub(crate) fn each_version(
+        &self,
+        id: NodeId,
+        show: &mut dyn FnMut(Key, Entry),
+    ) -> Result<(), StorageError> {
+        let Some(store) = self.store(id) else { return Ok(()) };
+        store.each_entry(show)
+    }
+
+    /// Returns the version of each key on a node that is up, including tombstones.
+    pub fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
+        let Some(store) = self.store(id) else { return BTreeMap::new() };
+        let (versions, _) = store.versions(&[TokenRange::ALL], None, usize::MAX);
+        versions.into_iter().collect()
+    }
+
+    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including
+    /// tombstones.
+    pub fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
+        let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
+        for &id in self.ids().filter(|id| !leaving.contains(id)) {
+            for (key, version) in self.versions_at(id) {
+                let known = newest.entry(key).or_insert(version);
+                *known = version.max(*known);
+            }
+        }
+        newest
+    }
+}
