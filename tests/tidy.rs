@@ -139,6 +139,7 @@ fn sibling_cycles_are_found() {
 #[test]
 fn every_file_is_compiled() {
     let files = [sources("src"), sources("tests")].concat();
+
     for (path, _) in &files {
         let (directory, name) =
             path.trim_end_matches(".rs").rsplit_once('/').expect("a file in a directory");
@@ -150,9 +151,11 @@ fn every_file_is_compiled() {
         let mut parents = files
             .iter()
             .filter(|(parent, _)| roots.contains(parent) || parent == "tests/integration/main.rs");
+
         let is_declared = parents.any(|(_, text)| {
             text.contains(&format!("mod {name};")) || text.contains(&format!("/{name}.rs\"]"))
         });
+
         let is_program = ["lib", "main", "tidy"].contains(&name);
         // Only the copy that .ci/test-planted-bugs builds declares the planted bugs.
         assert!(
@@ -174,6 +177,7 @@ fn lines_are_not_too_wide() {
             }
         }
     }
+
     assert!(
         wide.is_empty(),
         "these lines have more than {MAX_LINE_WIDTH} characters:\n{}\n\
@@ -209,10 +213,12 @@ fn the_store_has_few_dependencies() {
         "--locked",
         "--offline",
     ];
+
     let root = env!("CARGO_MANIFEST_DIR");
     let output =
         Command::new(env!("CARGO")).args(arguments).current_dir(root).output().expect("cargo");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let text = String::from_utf8(output.stdout).expect("text");
     let crates: BTreeSet<&str> = text.lines().map(|line| line.trim_end_matches(" (*)")).collect();
     assert!(

@@ -102,14 +102,10 @@ fn rows_give_moved_share_and_hit_rate() {
     assert!(ok, "{notes}");
     let [join, get, put] = [0, 1, 2].map(|row| &object["results"][row]);
     let share = join["moved_share"].as_f64().unwrap();
-    assert!(
-        (0.1..0.25).contains(&share) && join["ops"] == (share * 300.0).round() as u64,
-        "{join}"
-    );
-    assert!(
-        get["hit_rate"].as_f64().is_some_and(|rate| rate > 0.5) && get["moved_share"].is_null(),
-        "{get}"
-    );
+    assert!((0.1..0.25).contains(&share), "{join}");
+    assert_eq!(join["ops"], (share * 300.0).round() as u64, "{join}");
+    assert!(get["hit_rate"].as_f64().is_some_and(|rate| rate > 0.5), "{get}");
+    assert!(get["moved_share"].is_null(), "{get}");
     assert!(put["hit_rate"].is_null(), "{put}");
 }
 
@@ -160,6 +156,7 @@ fn stopped_run_removes_its_directory() {
         stop.store(true, Ordering::Relaxed);
         run.join().unwrap()
     });
+
     assert!(!ok);
     assert_eq!(object, serde_json::json!({"command": "benchmark", "ok": false, "results": []}));
     assert!(notes.contains("Stopped after 0 of 2 workloads"), "{notes}");
@@ -176,6 +173,7 @@ fn every_workload_honors_stop_flag() {
             temporary: folder.path().to_owned(),
             ..settings()
         };
+
         let (ok, object, _) = run_quietly(&settings, &Arc::new(true.into()));
         assert_eq!(
             (ok, &object["results"]),
@@ -209,6 +207,7 @@ fn workloads_run_with_edge_case_settings() {
     use kvsim_core::storage::wal::SyncPolicy;
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;
+
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {
         let cluster = ClusterConfig { sync, ..cluster(nodes) };
         let settings = Settings {

@@ -251,10 +251,8 @@ mod tests {
         let (mut a, mut from_a) = connect(&listener, port, "<a> knows <c>");
         let (_c, mut from_c) = connect(&listener, port, "<c> knows <a>");
         let (_client, mut from_client) = connect(&listener, port, "no mark");
-        assert!(
-            receives(&mut from_c, "<c> knows <a>", 60.0)
-                && receives(&mut from_client, "no mark", 60.0)
-        );
+        assert!(receives(&mut from_c, "<c> knows <a>", 60.0));
+        assert!(receives(&mut from_client, "no mark", 60.0));
         assert!(!receives(&mut from_a, "<", 0.2));
 
         from_a.write_all(b"back").unwrap();

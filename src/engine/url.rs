@@ -227,6 +227,7 @@ mod tests {
             "redis://a?ssl=true",
             "redis://a?password=x@y",
         ];
+
         for wrong in
             hosts.into_iter().chain(rests).chain(["kvsim://a", "kvsim://me@a:1", "kvsim://a:1/0"])
         {

@@ -294,6 +294,7 @@ fn saved_history_gets_the_same_verdict() {
     let commands = format!(
         "{stale}; heal; wait failover; check --history; save h.edn; save h.jsonl; save h.html"
     );
+
     for engine in ["sim", "kvsim"] {
         let folder = tempfile::tempdir_in(&folder).unwrap();
         let run =
@@ -341,6 +342,7 @@ fn comparison_goes_on_without_a_missing_engine() {
         let mut command = kvsim(&std::env::temp_dir());
         let output =
             command.args(["--engine", engines, "-c", "put a 1"]).env("PATH", "").output().unwrap();
+
         let printed = text(&output.stdout);
         let (_, table) = printed.split_once(headline).unwrap_or_else(|| panic!("{output:?}"));
         assert!(

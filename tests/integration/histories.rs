@@ -38,6 +38,7 @@ fn recorded_histories_get_known_verdicts() {
         eprintln!("skipped: KVSIM_TEST_DATA names no directory with recorded histories");
         return;
     };
+
     let (mut judged, mut undecided) = (0, 0);
     for (directory, is_linearizable) in [("good", true), ("bad", false)] {
         for entry in fs::read_dir(Path::new(&data).join("histories").join(directory)).unwrap() {
@@ -56,6 +57,7 @@ fn recorded_histories_get_known_verdicts() {
             judged += 1;
         }
     }
+
     assert_eq!((judged, undecided), (120, 4));
 }
 

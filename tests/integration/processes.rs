@@ -25,16 +25,19 @@ fn any_node_serves_any_key() {
     for (number, node) in nodes.iter().enumerate() {
         assert_eq!(put(*node, &format!("key{number}"), "value"), 200);
     }
+
     for node in &nodes {
         for number in 0..nodes.len() {
             assert_eq!(get(*node, &format!("key{number}")), Some("value".to_owned()));
         }
         assert_eq!(get(*node, "nothing"), None);
     }
+
     let members = world.page(nodes[2], "members");
     let up =
         members["members"].as_array().unwrap().iter().filter(|member| member["standing"] == "up");
     assert_eq!(up.count(), 3, "{members}");
+
     let leaders: Vec<_> =
         nodes.iter().map(|node| world.page(*node, "status")["leader"].clone()).collect();
     assert!(
@@ -57,6 +60,7 @@ fn one_client_gets_each_lock() {
             .header("If-None-Match", "*");
         request.send(node.address()).unwrap().status().as_u16()
     };
+
     for key in (0..20).map(|number| format!("lock{number}")) {
         let statuses: Vec<u16> = std::thread::scope(|scope| {
             let clients: Vec<_> =
@@ -78,6 +82,7 @@ fn killed_node_catches_up_after_restart() {
     let nodes = world.cluster(3);
     let acknowledged = world.put_all(&nodes, "before", 300);
     assert_eq!(acknowledged.len(), 300);
+
     world.kill(nodes[1]);
     world.until("its death is seen", || {
         let members = world::page(nodes[0], "members")?;
@@ -86,11 +91,13 @@ fn killed_node_catches_up_after_restart() {
     });
     let during = world.put_all(&[nodes[0], nodes[2]], "during", 300);
     assert_eq!(during.len(), 300);
+
     world.restart(nodes[1]);
     let all: Vec<String> = acknowledged.into_iter().chain(during).collect();
     for key in &all {
         assert_eq!(get(nodes[1], key).as_deref(), Some("v"), "{key}");
     }
+
     // Every key has a copy on each of three nodes.
     world.until("it has got every copy", || {
         (world::page(nodes[1], "status")?["keys"].as_u64()? == all.len() as u64).then_some(())
@@ -142,9 +149,11 @@ fn moved_nodes_find_each_other() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     assert_eq!(put(nodes[0], "key", "value"), 200);
+
     nodes[1..].iter().for_each(|node| world.kill(*node));
     let moved = [nodes[1].moved(), nodes[2].moved()];
     moved.iter().for_each(|node| world.restart(*node));
+
     for node in moved {
         world.until("it knows where all are", || {
             let ring = world::page(node, "ring")?;
@@ -153,6 +162,7 @@ fn moved_nodes_find_each_other() {
             (known == [nodes[0], moved[0], moved[1]].map(Node::address)).then_some(())
         });
     }
+
     world.kill(nodes[0]);
     world.until("they are a quorum", || (put(moved[0], "key", "newer") == 200).then_some(()));
     assert_eq!(get(moved[1], "key").as_deref(), Some("newer"));
@@ -187,6 +197,7 @@ fn foreign_node_at_member_address_is_detected() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     assert_eq!(put(nodes[0], "key", "value"), 200);
+
     world.kill(nodes[2]);
     std::fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
     world.restart(nodes[2]);
@@ -196,6 +207,7 @@ fn foreign_node_at_member_address_is_detected() {
         nodes[2].port,
         nodes[2].address()
     );
+
     world.says(nodes[0], &note);
     assert_eq!(get(nodes[2], "key"), None);
     assert_eq!(put(nodes[2], "key", "another"), 200);
@@ -215,10 +227,12 @@ fn copied_directory_cannot_start_duplicate_node() {
             std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap().success()
         );
     };
+
     copied(&world, &world);
     let refused = world.refused(copy, &["--id", &name]);
     assert!(refused.contains("KV-E148"), "{refused}");
     assert!(refused.contains(&nodes[1].address()), "{refused}");
+
     // Nor where only the others know that it has moved.
     world.kill(nodes[1]);
     std::fs::remove_dir_all(world.directory(copy)).unwrap();
@@ -229,9 +243,11 @@ fn copied_directory_cannot_start_duplicate_node() {
         let ring = world::page(nodes[0], "ring")?;
         (ring["members"][1]["address"] == moved.address()).then_some(())
     });
+
     let refused = world.refused(copy, &["--id", &name]);
     assert!(refused.contains("KV-E148"), "{refused}");
     assert!(refused.contains(&moved.address()), "{refused}");
+
     // Nor where it starts a moment earlier.
     world.kill(moved);
     let elsewhere = World::new();
@@ -242,6 +258,7 @@ fn copied_directory_cannot_start_duplicate_node() {
         world.start_again(moved);
         refused.join().unwrap()
     });
+
     assert!(refused.contains("KV-E148"), "{refused}");
     assert!(refused.contains(&moved.address()), "{refused}");
 }
@@ -262,6 +279,7 @@ fn member_cannot_join_another_cluster() {
 fn join_with_foreign_address_is_refused() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
+
     for address in ["127.9.9.9:7710", "example.org:80", "127.0.0.1:7710 1\n9 forged 127.0.0.1:7710"]
     {
         let join = serde_json::json!({
@@ -274,6 +292,7 @@ fn join_with_foreign_address_is_refused() {
         assert!(status == 400, "{status} {body}");
         assert!(body.contains("127.0.0.1:PORT"), "{status} {body}");
     }
+
     let saved = std::fs::read_to_string(world.directory(node.port).join("PEERS")).unwrap();
     assert_eq!(saved.lines().count(), 1, "{saved}");
 }
@@ -301,6 +320,7 @@ fn startup_errors_report_their_codes() {
     let nodes = world.cluster(1);
     let in_use = world.refused(nodes[0].port, &[]);
     assert!(in_use.contains("KV-E144"), "{in_use}");
+
     let free = world::free_port();
     let outside = world.refused(free, &["--join", "0.0.0.0:80"]);
     assert!(outside.contains("nodes listen on localhost only"), "{outside}");
@@ -313,10 +333,12 @@ fn startup_errors_report_their_codes() {
         world.refused(free, &["--join", &nodes[0].address(), "--id", &nodes[0].port.to_string()]);
     assert!(twin.contains("KV-E134"), "{twin}");
     assert!(!world.directory(free).exists());
+
     world.terminate(nodes[0]);
     world.await_exit(nodes[0]);
     let other = world.refused(nodes[0].port, &["--id", "other"]);
     assert!(other.contains("KV-E140"), "{other}");
+
     let contradiction = world.refused(nodes[0].port, &["--replicas", "2"]);
     assert!(contradiction.contains("KV-E140"), "{contradiction}");
 }
@@ -329,15 +351,19 @@ fn removed_node_exits_and_cannot_restart() {
     world.says(nodes[1], "serving clients");
     world.remove(nodes[0], &nodes[1].port.to_string());
     world.await_exit(nodes[1]);
+
     let left = world.refused(nodes[1].port, &[]);
     assert!(left.contains("KV-E146"), "{left}");
+
     let unknown = world::delete(nodes[0], "/members/nobody");
     assert_eq!(unknown.0, 404, "{}", unknown.1);
+
     let last: Node = nodes[0];
     assert_eq!(put(last, "key", "v"), 200);
     let refused = world::delete(last, &format!("/members/{}", last.port));
     assert!(refused.1.contains("KV-E302"), "{}", refused.1);
     assert_eq!(world::delete(last, "/kv/key").0, 200);
+
     world.remove(last, &last.port.to_string());
     world.await_exit(last);
 }
@@ -349,21 +375,25 @@ fn repair_keys_and_clear_work_over_http() {
     let keys = world.put_all(&nodes, "key", 20);
     assert_eq!(keys.len(), 20);
     assert_eq!(world::delete(nodes[1], "/kv/key7").0, 200);
+
     // Through who does not lead, too.
     for node in &nodes {
         let repaired = world.until("the ring is at rest", || world::done(*node, "/repair"));
         assert_eq!(repaired["left_out"], serde_json::json!([]));
     }
+
     for node in &nodes {
         let page = world.page(*node, "keys?limit=1000");
         let listed = page["keys"].as_array().unwrap();
         assert_eq!(listed.iter().filter(|key| key["value"] == true).count(), 19, "{page}");
     }
+
     let cleared = world.until("the ring is at rest", || world::done(nodes[0], "/clear"));
     assert_eq!(cleared, serde_json::json!({ "cleared": true }));
     for node in &nodes {
         assert_eq!(get(*node, "key1"), None);
     }
+
     for node in &nodes {
         let value = node.port.to_string();
         assert_eq!(put(*node, "key1", &value), 200);
@@ -377,6 +407,7 @@ fn aborted_join_is_retried() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let keys = world.put_all(&nodes, "key", 200);
+
     for (members, delay) in (4..).zip([0, 10, 40]) {
         // Somewhere between its number being given and its copies being counted on, it is silent
         // for too long.
@@ -391,6 +422,7 @@ fn aborted_join_is_retried() {
         world.await_ready(joiner);
         world.await_members(nodes[0], members);
     }
+
     // The same where the process is gone and comes again.
     let joiner = world.begin_join(nodes[0]);
     world.until("it has a number", || {
@@ -400,6 +432,7 @@ fn aborted_join_is_retried() {
     world.await_rest(nodes[0]);
     world.restart(joiner);
     world.await_members(nodes[0], 7);
+
     for key in keys {
         assert_eq!(get(joiner, &key).as_deref(), Some("v"), "{key}");
     }
@@ -410,21 +443,26 @@ fn recover_alone_serves_intact_log_prefix() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     assert_eq!(world.put_all(&[node], "key", 20).len(), 20);
+
     world.terminate(node);
     world.await_exit(node);
     world.damage(node, b"key15");
     let refused = world.refused(node.port, &[]);
     assert!(refused.contains("KV-E101"), "{refused}");
     world.start(node, &["--recover", "prefix"]);
+
     // Its log cannot prove that no other node has joined since.
     assert!(world.says(node, "--recover alone").contains("so the file was moved to"));
     assert!(!world::is_ready(node));
     assert_ne!(put(node, "key17", "alone"), 200);
+
     world.kill(node);
     world.start(node, &["--recover", "alone"]);
+
     // It reads what it has, elects itself, and takes another into the ring.
     world.until("it serves", || get(node, "key3"));
     assert_eq!(get(node, "key17"), None);
+
     let second = world.join(node);
     world.await_members(second, 2);
     assert_eq!(put(second, "key17", "again"), 200);

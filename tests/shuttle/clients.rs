@@ -70,9 +70,11 @@ fn writes_succeed_during_clear() {
                 })
             })
             .collect();
+
         run.store.clear_data().unwrap();
         writers.into_iter().for_each(|writer| writer.join().unwrap());
         assert_copies(&run.store);
+
         run.store.set(name(0), "after").unwrap();
         assert_eq!(run.store.get(name(0)).unwrap().as_deref(), Some(&b"after"[..]));
     });

@@ -71,6 +71,7 @@ fn log_keeps_what_it_acknowledged(policy: SyncPolicy, crashed: fn(&MemoryDisk) -
 fn store_matches_log_and_cache() {
     play(2_000, || {
         let node = Arc::new(Node::new());
+
         let writer = |writer| {
             let node = Arc::clone(&node);
             thread::spawn(move || (0..4).for_each(|_| node.step(writer)))
@@ -82,9 +83,11 @@ fn store_matches_log_and_cache() {
                 (1..12).for_each(|second| node.store.maintain(Time(second * 1_000_000)).unwrap())
             })
         };
+
         for epoch in [1, 2] {
             node.store.raise_epoch(Epoch(epoch), b"topology", &[], Version::ZERO).unwrap();
         }
+
         writers.into_iter().for_each(|writer| writer.join().unwrap());
         upkeep.join().unwrap();
         node.judge();
@@ -104,6 +107,7 @@ fn ack_waits_for_durable_epoch() {
         };
         let replica = Arc::new(open(&disk, &old));
         let fenced = Arc::new(AtomicBool::new(false));
+
         let fence = {
             let (replica, new, disk, fenced) =
                 (Arc::clone(&replica), Arc::clone(&new), disk.clone(), fenced.clone());
@@ -114,6 +118,7 @@ fn ack_waits_for_durable_epoch() {
                 disk.after_power_loss()
             })
         };
+
         let client = |number| {
             let (replica, disk, fenced) = (Arc::clone(&replica), disk.clone(), Arc::clone(&fenced));
             thread::spawn(move || {
@@ -143,6 +148,7 @@ fn ack_waits_for_durable_epoch() {
                 }
             })
         };
+
         [client(1), client(2)].into_iter().for_each(|client| client.join().unwrap());
         let image = fence.join().unwrap();
         assert_eq!(open(&image, &topology(0)).topology().epoch(), Epoch(2));
@@ -158,6 +164,7 @@ fn acknowledged_put_is_durable_on_quorum() {
         for node in NODES {
             driver.insert(Arc::new(open_replica(&disk, node, SyncPolicy::Always, &topology(1))));
         }
+
         let client = |client| {
             let (driver, disk) = (Arc::clone(&driver), disk.clone());
             thread::spawn(move || {
@@ -173,6 +180,7 @@ fn acknowledged_put_is_durable_on_quorum() {
                 [put(client), put(0)]
             })
         };
+
         let clients = [client(0), client(1)];
         driver.fence(&topology(2)).unwrap();
         for (number, version, image) in
@@ -298,7 +306,7 @@ fn on(disk: &MemoryDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
-/// Three nodes, and as many copies.
+/// Three nodes, and as many replicas.
 fn topology(epoch: u64) -> Arc<Topology> {
     let members = NODES.map(|id| Member::new(id, format!("node{}", id.0), 1)).to_vec();
     let record = Topology::empty(3, 1).record().clone();

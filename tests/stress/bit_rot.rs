@@ -32,6 +32,7 @@ fn bit_rot_is_detected() {
     let row = Row::begin("bit rot");
     let disk = founded();
     let logs = disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/"));
+
     // No multiple of eight: not always the same one of a byte.
     let stride = if is_hour() { 1 } else { 13 };
     let bits: Vec<(String, usize)> = logs
@@ -49,9 +50,11 @@ fn bit_rot_is_detected() {
         rots_running(&context, &disk, name, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
         tally
     });
+
     let sum = |of: fn(&Tally) -> u64| tallies.iter().map(of).sum::<u64>();
     let mended = sum(|tally| tally.mended);
     assert!(mended > 0);
+
     let told = format!(
         "bits: {} refused and mended from the replicas, {} cut; each found in a running cluster",
         grouped(mended),

@@ -19,10 +19,12 @@ fn damaged_log_is_refused_or_truncated() {
     let (wals, least) = if is_hour() { (1_500, 10_000_000) } else { (6, 39_000) };
     let row = Row::begin("log damage");
     let mut all = Tally::default();
+
     on_all_cores(wals, damage_everywhere).iter().for_each(|tally| all.add(tally));
     assert!(all.refused > 0);
     assert!(all.cut > 0);
     assert!(all.compacted_cuts > 0);
+
     let told = format!(
         "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} \
          that a short log cannot tell",

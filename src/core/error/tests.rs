@@ -21,6 +21,7 @@ fn messages_match_snapshot() {
     let missing =
         || vec![("node2".to_owned(), Absence::Down), ("node3".to_owned(), Absence::DiskFull)];
     let acks = || vec!["node1".to_owned()];
+
     let all = [
         Error::UnknownNode { label: "nod1".to_owned(), known: vec![label(), "node2".to_owned()] },
         Error::UnknownNode { label: label(), known: Vec::new() },

@@ -74,6 +74,7 @@ mod tests {
         let contact = |text| {
             parse_peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap()
         };
+
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(
@@ -81,6 +82,7 @@ mod tests {
             ("example.org:80".to_owned(), "example.org:80".to_owned())
         );
         assert_eq!(contact("[::2]:80"), ("[::2]:80".to_owned(), "[::2]:80".to_owned()));
+
         for wrong in [
             "",
             "8081",

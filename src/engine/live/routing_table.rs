@@ -179,11 +179,13 @@ mod tests {
             change(&mut page);
             RoutingTable::read(&page)
         };
+
         let table = read(|_| ()).unwrap();
         assert_eq!(
             (table.epoch, table.replicas, table.labels()),
             (Epoch(5), 2, vec!["a".to_owned()])
         );
+
         let elsewhere =
             read(|page| page.members[0].address = Some("example.org:80".into())).unwrap();
         assert_eq!((table.nodes().len(), elsewhere.nodes().len()), (1, 0));

@@ -210,6 +210,7 @@ fn request_goes_to_primary_with_options() {
     let (mut client, a, b) = pair(|_| ok(&["b", "a"], "from b"));
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
+
     let options = RequestOptions {
         level: Some(Level::All),
         ttl: Some(Duration::from_millis(5).into()),
@@ -219,6 +220,7 @@ fn request_goes_to_primary_with_options() {
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
     assert_eq!((written.replicas, written.needed), (vec!["b".into(), "a".into()], 1));
     assert_eq!(written.version.to_string(), "7.1.2");
+
     let path = format!("/kv/{}?consistency=", keys::percent_encoded(&key));
     assert_eq!(b.asked("PUT"), [format!("PUT {path}all&timeout=400000us&ttl=5000us")]);
     assert_eq!(b.asked("GET /kv"), [format!("GET {path}quorum&timeout=400000us")]);
@@ -269,6 +271,7 @@ fn malformed_response_names_node_and_field() {
     });
     let key = Key::new(key_of(&client, "b")).unwrap();
     let options = RequestOptions::default();
+
     for (error, problem, is_write) in [
         (client.members_report(Some("b")).err(), "invalid field `epoch`", false),
         (client.get(&key, &options).err(), "missing field `kvsim-needed`", false),
@@ -282,10 +285,8 @@ fn malformed_response_names_node_and_field() {
     ] {
         let error = error.expect(problem);
         let text = error.to_string();
-        assert!(
-            text.contains(&format!("node b at {}", b.address)) && text.contains(problem),
-            "{text}"
-        );
+        assert!(text.contains(&format!("node b at {}", b.address)), "{text}");
+        assert!(text.contains(problem), "{text}");
         assert_eq!(
             (error.code().name(), error.is_indeterminate()),
             ("KV-E199", is_write),
@@ -313,6 +314,7 @@ fn scan_reads_the_keys_with_intents() {
         "GET /kv/new" => ok(&["a"], "value"),
         _ => page_for(request, &page),
     };
+
     let node = Fake::serve(listener, Box::new(words));
     assert_eq!(client(&[&node.address]).scan().unwrap().found, [&b"new"[..], b"plain"]);
     assert_eq!(node.asked("GET /kv").len(), 2);
@@ -342,6 +344,7 @@ fn node_with_wrong_identity_is_skipped() {
         let (mut client, a, b) =
             pair(move |_| Some((200, who.to_owned(), "from a stranger".to_owned())));
         let key = key_of(&client, "b");
+
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
         let note = format!(
             "node b at {} did not respond (a different node is listening at that address), so \
@@ -349,6 +352,7 @@ fn node_with_wrong_identity_is_skipped() {
             b.address
         );
         assert_eq!(client.take_notes(), [note]);
+
         let written =
             client.write(&Key::new(&key).unwrap(), Some(b"v"), &RequestOptions::default());
         assert!(written.is_ok());
@@ -428,13 +432,16 @@ fn only_sent_writes_are_indeterminate() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address]);
+
     let put = |client: &mut LiveClient| {
         client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err()
     };
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E202", "{error}");
+
     let error = get(&mut client, b"k").unwrap_err();
     assert_eq!(error.code(), "KV-E145", "{error}");
+
     // Nobody listens there.
     client.routing = RoutingTable::from_peers(&[contact("x", "127.0.0.1:1")]).into();
     let error = put(&mut client);
@@ -479,6 +486,7 @@ fn key_list_merges_pages_by_newest_version() {
         };
         Some((200, String::new(), page.to_string()))
     };
+
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
     let pages = move |request: &str| match request {
@@ -497,6 +505,7 @@ fn key_list_merges_pages_by_newest_version() {
         }),
     );
     let mut client = client(&[&a.address, &b.address]);
+
     assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
     assert_eq!(client.keys_on("a").unwrap().len(), 3);
     assert_eq!(client.keys_on("c").unwrap_err().code(), "KV-E133");
@@ -512,6 +521,7 @@ fn ctrl_c_interrupts_pending_request() {
             thread::park();
         },
     };
+
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address]);
     client.config.timeout = Duration::from_secs(60);
@@ -528,6 +538,7 @@ fn ctrl_c_interrupts_pending_request() {
         client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err()
     };
     assert!(put().is_indeterminate());
+
     // What begins after that is not sent.
     assert!(!put().is_indeterminate());
     assert_eq!(fake.asked("PUT").len(), 1);
@@ -545,6 +556,7 @@ fn declined_write_goes_on_only_if_it_had_no_effect() {
         })
         .to_string();
         let (mut client, a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
+
         let written = client.write(
             &Key::new(key_of(&client, "b")).unwrap(),
             Some(b"v"),
@@ -618,6 +630,7 @@ fn unanswered_write_is_not_sent_again() {
         }),
         ("PUT", |client, key, options| client.write(key, Some(b"v"), options).err()),
     ];
+
     let outcomes = requests.map(|(method, send)| {
         let (mut client, a, b) = pair(|_| None);
         let key = Key::new(key_of(&client, "b")).unwrap();
@@ -640,6 +653,7 @@ fn client_that_gives_up_closes_its_connection() {
             stream.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
             (&stream).read_to_end(&mut Vec::new())
         });
+
         let request = NodeRequest::new("PUT", "/kv/k");
         let timeout = if is_stopped { Duration::from_secs(60) } else { Duration::from_millis(100) };
         assert!(client.send(&contact("x", &address), request, timeout).is_err());

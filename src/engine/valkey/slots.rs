@@ -323,9 +323,11 @@ a :7001@17001 myself,master - 0 0 1 connected 0-99 101-8191
 d 10.0.0.4:7004@17004 handshake - 0 0 0 connected
 e 10.0.0.5:7005@17005 master,fail - 0 0 0 disconnected
 ";
+
         let asked = Endpoint::named("asked", "db:7001");
         let map = SlotMap::parse(text, &asked, &[]);
         assert_eq!(map.members.len(), 4);
+
         // The slots of these keys are 7,092 and 12,182.
         let replicas = |key| map.shard_of(&Key::new(key).unwrap()).unwrap().names();
         assert_eq!(replicas("apple"), ["asked"]);

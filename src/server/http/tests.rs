@@ -25,17 +25,21 @@ fn put_get_delete_round_trip() {
     let reply = server.ask("GET", "/kv/apple", "");
     assert_eq!((reply.status, reply.code()), (404, None));
     assert_eq!(reply.json()["message"], "key not found: apple");
+
     let put = server.ask("PUT", "/kv/apple", b"\x00red\xff");
     assert_eq!((put.status, put.json()), (200, serde_json::json!({ "version": "2.7.0" })));
     assert_eq!(put.field("etag"), "\"2.7.0\"");
+
     let get = server.ask("GET", "/kv/apple", "");
     assert_eq!((get.status, get.body.as_slice()), (200, &b"\x00red\xff"[..]));
     assert_eq!(get.field("content-type"), "application/octet-stream");
     assert_eq!((get.field("etag"), get.field("content-length")), ("\"2.7.0\"", "5"));
+
     let head = server.ask("HEAD", "/kv/apple", "");
     assert_eq!((head.status, head.field("content-length")), (200, "5"));
     assert_eq!(server.ask("POST", "/kv/apple", "green").status, 200);
     assert_eq!(server.ask("GET", "/kv/apple", "").body, b"green");
+
     let deleted = server.ask("DELETE", "/kv/apple", "");
     assert_eq!(
         (deleted.status, deleted.json()),
@@ -61,6 +65,7 @@ fn response_headers_list_replicas_and_acks() {
 #[test]
 fn requests_are_counted_by_pattern() {
     let server = server();
+
     for (path, pattern) in [
         ("/kv/a/b", "/kv/{*key}"),
         ("/kv/", "/kv/"),
@@ -96,6 +101,7 @@ fn key_listing_is_paginated() {
     for key in ["a", "b", "%ff"] {
         assert_eq!(server.ask("PUT", &format!("/kv/{key}"), "").status, 200);
     }
+
     let (mut seen, mut after) = (Vec::new(), String::new());
     loop {
         let page = server.ask("GET", &format!("/keys?limit=1{after}"), "").json();
@@ -109,6 +115,7 @@ fn key_listing_is_paginated() {
             (text, _) => format!("&after={}", text.unwrap_or("%ff")),
         };
     }
+
     seen.sort();
     assert_eq!(seen, ["\"/w==\"", "a", "b"]);
 }
@@ -129,6 +136,7 @@ fn plus_in_query_is_a_space() {
 fn matching_etag_returns_304() {
     let server = server();
     let version = server.ask("PUT", "/kv/k", "v").field("etag").to_owned();
+
     for (tags, status) in [
         (version.clone(), 304),
         (format!("\"1.1.1\", W/{version}"), 304),
@@ -142,6 +150,7 @@ fn matching_etag_returns_304() {
             assert_eq!((reply.status, reply.field("etag")), (status, version.as_str()), "{tags}");
         }
     }
+
     assert_eq!(server.connect().ask("GET", "/kv/absent", "If-None-Match: *\r\n", "").status, 404);
 }
 
@@ -174,6 +183,7 @@ fn writes_obey_their_preconditions() {
 #[test]
 fn query_parameters_are_validated_and_forwarded() {
     let server = server();
+
     for (method, target, call) in [
         ("GET", "/kv/k?consistency=one", "get Some(One)"),
         ("GET", "/kv/k?", "get None"),
@@ -202,6 +212,7 @@ fn query_parameters_are_validated_and_forwarded() {
         assert!(matches!(reply.status, 200 | 404), "{target}: {reply:?}");
         assert_eq!(server.fake.last_call(), call, "{target}");
     }
+
     let calls = server.fake.calls.lock().unwrap().len();
     for (method, target) in [
         ("GET", "/kv/k?consistency=most"),
@@ -233,6 +244,7 @@ fn query_parameters_are_validated_and_forwarded() {
             "{method} {target}"
         );
     }
+
     assert_eq!(server.ask("GET", "/keys?after=", "").code().as_deref(), Some("KV-E130"));
     assert_eq!(server.fake.calls.lock().unwrap().len(), calls, "none of it got as far as the node");
 }
@@ -245,6 +257,7 @@ fn key_is_percent_decoded_path_suffix() {
     for key in &written {
         assert_eq!(server.ask("PUT", &format!("/kv/{key}"), key).status, 200, "{key}");
     }
+
     written.extend(["a%2fb%2F", "%61/b/", "a/b%2f"]);
     for key in written {
         let reply = server.ask("GET", &format!("/kv/{key}"), "");
@@ -252,12 +265,14 @@ fn key_is_percent_decoded_path_suffix() {
         let expected = if key.contains("/b") || key.contains("%2fb") { "a%2Fb/" } else { key };
         assert_eq!((reply.status, body.as_str()), (200, expected), "{key}");
     }
+
     for key in ["", "%", "a%", "a%2", "%zz", "%2", "%+1", "%-1", "%é"] {
         let reply = server.ask("GET", &format!("/kv/{key}"), "");
         let code = if key.is_empty() { "KV-E130" } else { "KV-E401" };
         assert_eq!((reply.status, reply.code().as_deref()), (400, Some(code)), "{key}");
     }
     assert_eq!(server.ask("PUT", &format!("/kv/{}", "k".repeat(1024)), "").status, 200);
+
     let reply = server.ask("PUT", &format!("/kv/{}", "k".repeat(1025)), "");
     assert_eq!((reply.status, reply.code().as_deref()), (400, Some("KV-E130")));
 }
@@ -273,17 +288,22 @@ fn serves_status_health_and_metrics() {
         let reply = server.ask("GET", path, "");
         assert_eq!((reply.status, reply.json()), (200, page));
     }
+
     let healthy = server.ask("GET", "/healthz", "");
     assert_eq!((healthy.status, healthy.body.as_slice()), (200, &b"ok\n"[..]));
+
     server.fake.ready.send_replace(false);
     let reply = server.ask("GET", "/healthz", "");
     assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E135")));
+
     server.ask("PUT", "/elsewhere/%1b", "");
     let metrics = server.ask("GET", "/metrics", "");
     assert_eq!(metrics.field("content-type"), "text/plain; version=0.0.4; charset=utf-8");
+
     let text = String::from_utf8(metrics.body).unwrap();
     let (fake, own) = text.split_once('\n').unwrap();
     assert_eq!(fake, "kvsim_fake 1");
+
     let requests: Vec<&str> =
         own.lines().filter(|line| line.starts_with("kvsim_http_requests")).collect();
     assert_eq!(
@@ -307,6 +327,7 @@ fn peer_routes_validate_and_forward_requests() {
     let hear = |fields: &str| server.connect().ask("POST", "/peer/frames", fields, &frames);
     assert_eq!(hear("kvsim-cluster: 0000000000000abc\r\n").status, 204);
     assert_eq!(server.fake.last_call(), "hear 100000");
+
     let other = server.connect().ask(
         "POST",
         "/peer/frames",
@@ -314,6 +335,7 @@ fn peer_routes_validate_and_forward_requests() {
         b"another version",
     );
     assert_eq!((other.status, other.code().as_deref()), (400, Some("KV-E401")));
+
     for fields in [
         "",
         "kvsim-cluster: abc\r\n",
@@ -325,8 +347,10 @@ fn peer_routes_validate_and_forward_requests() {
         let reply = hear(fields);
         assert_eq!((reply.status, reply.code().as_deref()), (400, Some("KV-E401")), "{fields}");
     }
+
     let reply = server.ask("POST", "/peer/join", "joiner");
     assert_eq!((reply.status, reply.body.as_slice()), (200, &b"welcome joiner"[..]));
+
     let reply = server.ask("POST", "/peer/join", "");
     assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E135")));
 }
@@ -345,6 +369,7 @@ fn wrong_cluster_or_node_returns_421() {
             ("0000000000000abc", "7")
         );
     }
+
     let calls = server.fake.calls.lock().unwrap().len();
     for fields in
         ["kvsim-cluster: 0000000000000abd\r\n".to_owned(), format!("{cluster}kvsim-node: 8\r\n")]
@@ -364,6 +389,7 @@ fn wrong_cluster_or_node_returns_421() {
             );
         }
     }
+
     assert_eq!(server.fake.calls.lock().unwrap().len(), calls, "none of it got as far as the node");
 }
 
@@ -379,9 +405,11 @@ fn node_errors_map_to_http_statuses() {
         let reply = server.ask(method, target, "");
         assert_eq!((reply.status, reply.code().as_deref()), (status, Some(code)), "{target}");
     }
+
     let timeout = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new() };
     let full = StorageError::DiskFull { file: "f".to_owned() };
     let failed = StorageError::FlushFailed { file: "f".to_owned(), why: "w".to_owned() };
+
     for (error, status) in [
         (Error::Limit(LimitError::Value { len: 2, max: 1 }), 413),
         (Error::NodeExists { label: "n".to_owned() }, 409),
@@ -397,6 +425,7 @@ fn node_errors_map_to_http_statuses() {
 #[test]
 fn unknown_methods_and_paths_are_rejected() {
     let server = server();
+
     for (method, target, allowed) in [
         ("PATCH", "/kv/k", "GET,HEAD,PUT,POST,DELETE"),
         ("OPTIONS", "/kv/k", "GET,HEAD,PUT,POST,DELETE"),
@@ -415,6 +444,7 @@ fn unknown_methods_and_paths_are_rejected() {
         );
         assert_eq!(reply.field("allow"), allowed, "{method} {target}");
     }
+
     for target in
         ["/x", "/kv", "/status/", "//status", "/members/", "/peer", "*", "/metrics/x", "/KV/k"]
     {
@@ -432,12 +462,14 @@ fn keep_alive_and_pipelining_work() {
         assert_eq!(client.ask("GET", "/kv/k", "", "").body, round.to_string().as_bytes());
         assert_eq!(client.ask("GET", "/kv/absent", "", "").status, 404);
     }
+
     let put = |body: &str| {
         format!(
             "PUT /kv/k HTTP/1.1\r\nHost: [::1]:80\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         )
     };
+
     let get = "GET http://localhost/kv/k HTTP/1.1\r\nHost: LocalHost\r\n\r\n";
     client.send([&put("one"), get, "\r\n", &put("two"), get].concat());
     let bodies = [(); 4].map(|()| String::from_utf8(client.reply(false).unwrap().body).unwrap());
@@ -452,6 +484,7 @@ fn non_reusable_connection_is_closed() {
     let closing = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: x, Close\r\n\r\n";
     let old = "GET /healthz HTTP/1.0\r\nHost: localhost\r\nConnection: keep-alive\r\n\r\n";
     let unread = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n";
+
     let chunked = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n\
                    2\r\nab\r\n1;x=y\r\nc\r\n0\r\nt: u\r\n\r\n";
     for request in [closing, old, unread, chunked] {
@@ -539,6 +572,7 @@ fn excess_connections_get_503() {
     for client in &mut clients {
         assert_eq!(client.ask("GET", "/healthz", "", "").status, 200);
     }
+
     for round in 1..=3 {
         let mut late = server.connect();
         let reply = late.ask("GET", "/healthz", "", "");
@@ -548,6 +582,7 @@ fn excess_connections_get_503() {
         assert_eq!(server.counters.lock().refused, round);
     }
     let frames = "Kvsim-Cluster: 0000000000000abc\r\n";
+
     // The places of those who were turned away are free again, sooner or later.
     let node = || {
         let tries = std::iter::repeat_with(|| server.connect()).take(10_000);
@@ -555,6 +590,7 @@ fn excess_connections_get_503() {
             tries.map(|mut node| (node.ask("POST", "/peer/frames", frames, "").status, node));
         tries.find(|(status, _)| *status == 204).expect("clients do not keep nodes out")
     };
+
     let nodes: Vec<(u16, Client)> =
         (0..HttpLimits::default().peer_connections).map(|_| node()).collect();
     let told = server.connect().reply(false).unwrap();
@@ -563,13 +599,16 @@ fn excess_connections_get_503() {
         Some("KV-E203"),
         "without a word when there are too many of all"
     );
+
     drop(nodes);
     let [first, second, third] = &mut clients;
     assert_eq!(first.ask("GET", "/healthz", "", "").status, 200);
     assert_eq!(second.ask("GET", "/healthz", "Connection: close\r\n", "").status, 200);
     assert!(second.is_closed());
+
     third.end();
     assert!(third.is_closed());
+
     for _ in 0..2 {
         // Both places are free again, sooner or later.
         let freed =
@@ -593,6 +632,7 @@ fn idle_clients_do_not_block_peers() {
     let mut clients: Vec<Client> = (0..10).map(|_| server.connect()).collect();
     let mut node = server.connect();
     assert_eq!(post(&mut node), 204);
+
     clients.extend((0..10).map(|_| server.connect()));
     assert_eq!(post(&mut server.connect()), 204);
     assert_eq!(post(&mut node), 204, "a node keeps its place");
@@ -622,15 +662,18 @@ fn shutdown_drains_in_flight_requests() {
     let mut slow = server.connect();
     slow.send("GET /hea");
     assert_eq!(idle.ask("GET", "/healthz", "", "").status, 200);
+
     working.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
     wait_until("the request arrives", || server.fake.last_call().starts_with("get"));
     server.stop();
     assert!(idle.is_closed());
     assert!(slow.is_closed());
     assert!(!working.hears(Duration::from_millis(50)));
+
     server.fake.open.send_replace(true);
     assert_eq!(working.reply(false).unwrap().status, 404);
     assert!(working.is_closed());
+
     server.join();
     assert!(std::net::TcpStream::connect(("127.0.0.1", server.port)).is_err());
 }
@@ -669,6 +712,7 @@ fn only_loopback_hosts_are_local() {
     ] {
         assert!(head::is_local(host), "{host}");
     }
+
     for host in [
         "",
         ":",
@@ -683,6 +727,7 @@ fn only_loopback_hosts_are_local() {
     ] {
         assert!(!head::is_local(host), "{host}");
     }
+
     for host in [
         "localhost.",
         "localhost:80:80",

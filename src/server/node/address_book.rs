@@ -113,6 +113,7 @@ mod tests {
             [NodeId(2)]
         );
         assert_eq!(addresses.merge(&[peer(2, "127.0.0.1:92", 6)]), []);
+
         let known: Vec<&str> = addresses.0.values().map(|peer| &*peer.address).collect();
         assert_eq!(known, ["127.0.0.1:1", "127.0.0.1:92", "127.0.0.1:3"]);
     }
@@ -132,6 +133,7 @@ mod tests {
         let mut addresses = AddressBook::default();
         addresses.merge(&[peer(1, "127.0.0.1:1", 0)]);
         let before = addresses.clone();
+
         for wrong in [
             "",
             "10.0.0.1:80",
@@ -142,6 +144,7 @@ mod tests {
         ] {
             assert_eq!(addresses.merge(&[peer(1, wrong, 9), peer(2, wrong, 9)]), [], "{wrong}");
         }
+
         addresses.merge(&[PeerAddr { label: "x\n9 y".to_owned(), ..peer(2, "127.0.0.1:2", 0) }]);
         assert_eq!(addresses, before);
         assert_eq!(AddressBook::from_text("1 n1 127.0.0.1:1 0\n2 n2 example.org:80 0\n"), before);

@@ -293,6 +293,7 @@ mod tests {
             )
             .unwrap()
         };
+
         let node = start(false);
         let record =
             TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };
@@ -303,8 +304,10 @@ mod tests {
         node.replica().store().sync().unwrap();
         drop(node);
         assert_eq!(start(false).view().missing_voters(), [left].into());
+
         let node = start(true);
         assert_eq!(node.replica().topology().record().voters, [me]);
+
         // It has its vote again, and waits for no other node.
         assert!(matches!(
             node.outage(),

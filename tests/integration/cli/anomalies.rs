@@ -16,6 +16,7 @@ fn each_anomaly_has_one_count() {
     let conflict = format!("{minority}; put a 2 --via node2");
     let skew = "advance 1s; put apple 1; skew node3 -300ms; put apple 2 --via node3";
     let crash = "kill node1 --power-loss; restart node1";
+
     // The final read of a key whose last write is lost is stale.
     for (nodes, commands, expected) in [
         ("3", "put a 1; put a 2".to_owned(), [0, 0, 0]),

@@ -108,6 +108,7 @@ fn balance_fits_the_terminal() {
                 TextStyle { terminal: true, color: false, width },
             ))
         };
+
         for width in [40, 80] {
             assert!(
                 shown(width).lines().all(|line| line.chars().count() <= width),

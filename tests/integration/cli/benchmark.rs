@@ -42,16 +42,19 @@ fn json_has_all_workloads_and_fields() {
     let object = parsed(&text(&output.stdout));
     assert_eq!((&object["command"], &object["ok"]), (&json!("benchmark"), &json!(true)));
     assert_eq!(fields(&object), ["command", "ok", "results"]);
+
     let results = object["results"].as_array().unwrap();
     assert_eq!(
         results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>().join(" "),
         NAMES
     );
+
     for (index, row) in results.iter().enumerate() {
         let name = row["name"].as_str().unwrap();
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
+
         let is_simulated = index < 4;
         assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
         assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
@@ -64,6 +67,7 @@ fn json_has_all_workloads_and_fields() {
             [&row["replicas"], &row["read_quorum"], &row["write_quorum"]],
             [3, 2, 2].map(|n| json!(n)).each_ref()
         );
+
         let ops = row["ops"].as_u64().unwrap();
         match name {
             // Three copies of 667 puts, and what each log says of its ring.
@@ -79,6 +83,7 @@ fn json_has_all_workloads_and_fields() {
         assert!(p50 <= p99, "{row}");
         assert!(p99 <= p999, "{row}");
     }
+
     let notes = text(&output.stderr);
     assert!(notes.contains("of 5 nodes"), "configuration goes beside the results");
     assert!(notes.contains(", 3 replicas"), "configuration goes beside the results");
@@ -94,6 +99,7 @@ fn csv_has_header_and_row_per_result() {
     let folder = tempfile::tempdir().unwrap();
     let output = small(folder.path(), "read write --threads 1 --read one --write all --format csv");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+
     let lines = text(&output.stdout);
     let lines: Vec<Vec<&str>> = lines.lines().map(|line| line.split(',').collect()).collect();
     assert_eq!(lines[0], FIELDS.split(',').collect::<Vec<_>>());
@@ -118,8 +124,10 @@ fn text_shows_table_and_settings() {
                  --value-size 0.03KB";
     let output = small(folder.path(), &format!("{flags} --cache-entries 5 --capacity 90"));
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+
     let page = text(&output.stdout);
     assert_eq!(workloads(&page), ["write", "read", "mixed", "write", "read", "mixed"]);
+
     for part in [
         "a temporary cluster of 4 nodes ",
         "\n500 keys of 30 bytes, 2 replicas, quorum 1, cache 5, sync never\n",
@@ -127,6 +135,7 @@ fn text_shows_table_and_settings() {
     ] {
         assert!(page.contains(part), "{part:?} is not in\n{page}");
     }
+
     assert!(!page.contains('\x1b'), "no colour and no bar in a pipe");
     assert_eq!(text(&output.stderr), "", "no progress without a terminal");
     assert_left_nothing(folder.path());
@@ -251,6 +260,7 @@ fn curve_ends_at_the_limit_of_the_clients() {
 #[test]
 fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
+
     for arguments in [
         "put",
         "write --all",
@@ -284,6 +294,7 @@ fn invalid_arguments_exit_2() {
             "{arguments}"
         );
     }
+
     // Shared flags may stand in front, too.
     for arguments in [&["--bail", "benchmark", "write"][..], &["--format", "csv", "-c", "count"]] {
         let output = kvsim(folder.path()).args(arguments).output().expect("the program");
@@ -302,16 +313,20 @@ fn missing_tmpdir_exits_1() {
             kvsim(folder.path()).env("TMPDIR", &place).arg("benchmark").args(flags).output();
         output.expect("the program")
     };
+
     let output = run(&["write"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
+
     let said = text(&output.stderr);
     assert!(said.contains("missing/kvsim-benchmark-"), "{said}");
     assert!(said.contains("TMPDIR"), "{said}");
     assert!(said.starts_with("error[KV-E402]"), "{said}");
+
     let output = run(&["write", "--format", "json"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let errors = crate::cli::objects(&output.stderr);
     assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
+
     // What needs no files runs without.
     let output = run(&["addnode", "--ops", "10", "--keys", "5"]);
     assert_eq!(output.status.code(), Some(0));

@@ -71,6 +71,7 @@ fn claims_hold_for_every_seed() {
             &["Node added: node5", "Node removed: node1"],
             &["and none failed.", " ok, 0 failed\n", "p99", "The cache hit rate is "],
         ];
+
         for (chapter, claims) in chapters.iter().zip(claims) {
             claims.iter().for_each(|claim| {
                 assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}")
@@ -89,10 +90,12 @@ fn custom_script_runs_as_demo() {
         let output = kvsim(&["run", "--demo", path.to_str().expect("text")]);
         text(&output.stdout) + &text(&output.stderr)
     };
+
     let story = shown(
         "# chapter: A\n#: One,\n#: two.\nput a 1  # output hidden\n# continue: B\nget a -q\n\
          # chapter: C\ncount\n",
     );
+
     let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # output hidden\n\n\
                     --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n\
                     0 keys\n\n";
@@ -134,6 +137,7 @@ fn invalid_arguments_are_rejected() {
         assert!(refused.stdout.is_empty(), "{flags:?}");
         assert!(!refused.stderr.is_empty(), "{flags:?}");
     }
+
     let refused = kvsim(&["-c", "demo 9"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");

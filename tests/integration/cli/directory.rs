@@ -70,6 +70,7 @@ fn data_persists_across_sessions() {
         said,
         "Simulating 3 nodes in d (3 replicas, quorum 2, seed 1).\nThe data is saved in d.\n"
     );
+
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
@@ -77,6 +78,7 @@ fn data_persists_across_sessions() {
     assert!(out.starts_with("1\n"), "{out}");
     assert!(out.contains("(nil)\n"), "{out}");
     assert!(out.contains("\nx "), "{out}");
+
     let (_, out, _) = on_directory(folder.path(), "get a -q", &[]);
     assert_eq!(out, "3\n", "the newer value wins");
 }
@@ -128,18 +130,22 @@ fn only_prompt_has_default_directory() {
             .output()
             .expect("the program")
     };
+
     assert!(text(&piped("").stderr).contains(" nodes in ./kvsim-data ("));
     assert!(text(&piped("").stderr).contains(", restored with 1 key from ./kvsim-data ("));
     assert!(text(&piped("elsewhere").stderr).contains(" nodes in elsewhere ("));
+
     let scripted =
         kvsim(folder.path()).env("KVSIM_DATA_DIR", "other").args(["-c", "put a 1"]).output();
     assert!(text(&scripted.expect("the program").stderr).contains(" nodes in memory ("));
+
     let ephemeral = kvsim(folder.path())
         .arg("--ephemeral")
         .write_stdin("count\n")
         .output()
         .expect("the program");
     assert_eq!(text(&ephemeral.stdout), "0 keys\n");
+
     let mut names: Vec<_> = fs::read_dir(folder.path())
         .expect("the folder")
         .map(|entry| entry.expect("one").file_name())
@@ -153,6 +159,7 @@ fn conflicting_flag_is_refused() {
     let folder = temporary();
     on_directory(folder.path(), "put a 1", &[]);
     let before = image(folder.path());
+
     for flags in [["--replicas", "2"], ["--vnodes", "64"], ["--nodes", "5"]] {
         let (code, out, said) = on_directory(folder.path(), "put a 2", &flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{said}");
@@ -162,6 +169,7 @@ fn conflicting_flag_is_refused() {
             on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
         assert_eq!(objects(as_json.2.as_bytes())[0]["code"], "KV-E140");
     }
+
     let (code, out, _) = on_directory(
         folder.path(),
         "get a -q",
@@ -201,9 +209,11 @@ fn locked_directory_is_refused() {
     writeln!(input, "put a 1").expect("a line");
     let mut output = BufReader::new(first.stdout.take().expect("its output"));
     output.read_line(&mut String::new()).expect("an answer: the directory is open");
+
     let (code, _, said) = on_directory(folder.path(), "put a 2", &[]);
     assert_eq!(code, Some(1));
     assert!(said.starts_with("error[KV-E110]: "), "{said}");
+
     drop(input);
     assert!(first.wait().expect("its end").success());
     assert_eq!(on_directory(folder.path(), "get a -q", &[]).1, "1\n");
@@ -243,6 +253,7 @@ fn log_of(folder: &Path, node: &str) -> PathBuf {
 #[test]
 fn bad_log_is_refused_unchanged() {
     type Damage = fn(&Path);
+
     let damage: [(&str, Damage); 3] = [
         ("KV-E101", |folder| {
             let path = log_of(folder, "node1");
@@ -266,11 +277,13 @@ fn bad_log_is_refused_unchanged() {
         on_directory(folder.path(), "put later 1", &["--sync", "always"]);
         damage(folder.path());
         let before = image(&folder.path().join("d"));
+
         let (exit, out, said) = on_directory(folder.path(), "put a 1", &[]);
         assert_eq!((exit, out.as_str()), (Some(1), ""), "{code}: {said}");
         assert!(said.starts_with(&format!("error[{code}]: ")), "{code}: {said}");
         assert!(said.lines().count() == 2, "{said}");
         assert!(said.contains("\nhint: "), "{said}");
+
         let logs = |image: Vec<(PathBuf, Vec<u8>)>| -> Vec<_> {
             image.into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect()
         };
@@ -286,6 +299,7 @@ fn reported_load_progress_survives_kill() {
     let folder = temporary();
     let lines: String = (0..4_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
+
     for reports in 1..=4 {
         let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
             .args(["-c", "load data.tsv", "--data-dir", "d", "--format", "json"])
@@ -296,6 +310,7 @@ fn reported_load_progress_survives_kill() {
             .expect("the program");
         let mut output = BufReader::new(child.stderr.take().expect("its notes"));
         let mut line = String::new();
+
         // The first line describes the cluster.
         for _ in 0..=reports {
             line.clear();
@@ -303,6 +318,7 @@ fn reported_load_progress_survives_kill() {
         }
         child.kill().expect("a program that can be killed");
         child.wait().expect("its end");
+
         let keys = objects(line.as_bytes())[0]["lines"].as_u64().expect("a number");
         let all: String = (0..keys).map(|n| format!("get key{n}\n")).collect();
         let (code, out, said) =
@@ -316,6 +332,7 @@ fn reported_load_progress_survives_kill() {
                 "after {reports} reports"
             );
         }
+
         fs::remove_dir_all(folder.path().join("d")).expect("the directory");
     }
 }
@@ -329,11 +346,13 @@ fn wiped_node_needs_recover_flag() {
             fs::remove_file(path).expect("a file");
         }
     };
+
     wipe("node2");
     let (code, _, said) = on_directory(folder.path(), "get a", &[]);
     assert_eq!(code, Some(1));
     assert!(said.starts_with("error[KV-E102]: "), "{said}");
     assert!(said.contains("node2"), "{said}");
+
     let (code, out, said) =
         on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
     assert_eq!(code, Some(0), "{out}{said}");
@@ -344,6 +363,7 @@ fn wiped_node_needs_recover_flag() {
         "{said}"
     );
     assert!(out.starts_with("1\na\nb\nc\n"), "{out}");
+
     // Two of three: what only they had acknowledged is gone, and that is said.
     wipe("node1");
     wipe("node2");
@@ -503,6 +523,7 @@ fn node_of_another_cluster_is_refused() {
 #[test]
 fn node_of_a_diverged_copy_is_refused() {
     let clear = "clear --data --yes";
+
     // A newer ring, another ring of the same epoch, a longer log, and a node that only the copy
     // has.
     for (here, there, node) in [
@@ -526,11 +547,13 @@ fn node_of_a_diverged_copy_is_refused() {
                 .expect("cp")
                 .success()
         );
+
         on_directory(mine.path(), here, &[]);
         on_directory(copy.path(), there, &[]);
         let place = mine.path().join("d").join(node);
         let _ = fs::remove_dir_all(&place);
         fs::rename(copy.path().join("d").join(node), &place).expect("a move");
+
         let files = || {
             image(mine.path())
                 .into_iter()
@@ -538,6 +561,7 @@ fn node_of_a_diverged_copy_is_refused() {
                 .collect::<Vec<_>>()
         };
         let before = files();
+
         for flags in [&[][..], &["--recover", "prefix"]] {
             let (code, _, said) = on_directory(mine.path(), "count", flags);
             let start = format!("error[KV-E105]: the log of {node} ");
@@ -545,6 +569,7 @@ fn node_of_a_diverged_copy_is_refused() {
             assert!(said.starts_with(&start), "{there}: {said}");
         }
         assert!(files() == before, "{there}: nothing was changed");
+
         fs::remove_dir_all(&place).expect("the hint");
         let (_, out, said) =
             on_directory(mine.path(), "get a -q --consistency three", &["--recover", "prefix"]);
@@ -570,6 +595,7 @@ fn recovery_moves_a_leftover_aside() {
     on_directory(folder.path(), "removenode node3", &[]);
     fs::create_dir(folder.path().join("d/node3")).expect("removenode deletes the directory");
     fs::write(&log, &bytes).expect("a backup");
+
     let (code, _, said) = on_directory(folder.path(), "put b 2; back; check", &[]);
     assert_eq!(code, Some(0), "{said}");
     assert!(
@@ -578,6 +604,7 @@ fn recovery_moves_a_leftover_aside() {
     );
     assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node3.1")).expect("the log"), bytes);
     assert!(!folder.path().join("d/_ASIDE.node3.2").exists(), "back makes no second copy");
+
     let (code, _, said) = on_directory(folder.path(), "addnode node3; check", &[]);
     assert!(code == Some(0), "{said}");
     assert!(!said.contains("note:"), "{said}");
@@ -593,6 +620,7 @@ fn directory_marked_as_removed_is_moved_aside() {
     }
     let bytes = fs::read(log_of(folder.path(), "node2")).expect("a log");
     assert!(on_directory(folder.path(), "count", &[]).2.starts_with("error[KV-E102]"));
+
     let read = "get a -q --via node2 --consistency one";
     let (code, out, said) = on_directory(folder.path(), read, &["--recover", "prefix"]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");

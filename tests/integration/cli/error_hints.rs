@@ -149,6 +149,7 @@ fn e141_spoiled_transaction_is_begun_again() {
          commit",
         &[],
     );
+
     let stderr = text(&output.stderr);
     assert!(
         stderr.contains("failed (KV-E401)\nhint: run `abort`, then `begin` again\n"),
@@ -256,12 +257,14 @@ fn e136_named_command_changes_node_state() {
     retried("restart node1", "KV-E136", "kill node1");
     retried("resume node1", "KV-E136", "pause node1");
     retried("kill node3; removenode node3", "KV-E136", "restart node3");
+
     for (failing, command) in [
         ("kill node3; removenode node3", "removenode node3 --force"),
         ("kill node1; kill node2; removenode node1 --force", "removenode node1 node2 --force"),
     ] {
         advised(failing, "KV-E136", command, &format!("{command}; put a 1"));
     }
+
     advised(
         "removenode node2 node3 --force",
         "KV-E136",
@@ -394,6 +397,7 @@ fn e201_recovering_replicas_name_awaited_node() {
     for request in ["get a", "incr a"] {
         retried(&format!("{two_up}; {request}"), "KV-E201", "restart node3");
     }
+
     let removal = "removenode node3 --force";
     advised(
         &format!("{two_up}; get a"),
@@ -403,6 +407,7 @@ fn e201_recovering_replicas_name_awaited_node() {
     );
     retried(&format!("{two_up}; {removal}; get a"), "KV-E201", "advance 10s");
     let commit = format!("{two_up}; begin; put a 2; put b 2; commit");
+
     advised(&commit, "KV-E201", "restart node3", "restart node3; begin; put a 2; put b 2; commit");
     assert!(
         text(&run(&format!("{two_up}; members"), &[]).stdout)
@@ -441,6 +446,7 @@ fn e202_put_can_be_written_again() {
 #[test]
 fn note_names_the_end_of_a_slow_commit() {
     let slow = "disk node1 slow; slow node1 1000x; put a 1; advance 2s";
+
     for cure in ["heal", "heal disk; slow node1 1x", "slow node1 1x; disk node1 ok"] {
         let stdout = text(&run(&format!("{slow}; {cure}"), &["--sync", "always"]).stdout);
         let note = stdout

@@ -30,6 +30,7 @@ pub(super) fn spawn(folder: &Path, arguments: &[&str]) -> Child {
 #[test]
 fn wrong_program_arguments_exit_with_2() {
     let folder = temporary();
+
     for arguments in [
         "--vnodes 0",
         "--vnodes 4097",
@@ -68,6 +69,7 @@ fn wrong_program_arguments_exit_with_2() {
             "{arguments}"
         );
     }
+
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 0, "nothing was made");
 }
 
@@ -155,6 +157,7 @@ fn run_reads_file_or_stdin() {
     let folder = temporary();
     fs::write(folder.path().join("s.kvsim"), "\u{feff}put a 1\r\nget a -q\r\nput \"x\n")
         .expect("a script");
+
     let output = kvsim(folder.path()).args(["run", "s.kvsim"]).output().expect("the program");
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stdout).ends_with("\n1\n"));
@@ -163,15 +166,18 @@ fn run_reads_file_or_stdin() {
         "{}",
         text(&output.stderr)
     );
+
     let output = kvsim(folder.path())
         .args(["run", "-"])
         .write_stdin("put a 1\nget a -q")
         .output()
         .expect("the program");
     assert_eq!((output.status.code(), text(&output.stdout).ends_with("\n1\n")), (Some(0), true));
+
     let missing = kvsim(folder.path()).args(["run", "missing"]).output().expect("the program");
     assert_eq!(missing.status.code(), Some(1));
     assert!(text(&missing.stderr).contains("\nerror[KV-E402]: missing: "), "{missing:?}");
+
     let directory = kvsim(folder.path()).args(["run", "."]).output().expect("the program");
     assert_eq!(directory.status.code(), Some(1));
     assert!(text(&directory.stderr).contains("\nerror[KV-E402]: .: "), "{directory:?}");
@@ -222,16 +228,19 @@ fn broken_pipe_exits_quietly() {
     writeln!(input, "put a 1").expect("a line");
     output.read_line(&mut String::new()).expect("an answer");
     drop(output);
+
     for _ in 0..1_000 {
         // The program may be gone already.
         if writeln!(input, "put b 2").is_err() {
             break;
         }
     }
+
     drop(input);
     let ended = child.wait_with_output().expect("its end");
     assert_eq!(ended.status.code(), Some(0), "{}", text(&ended.stderr));
     assert!(!text(&ended.stderr).contains("panic"));
+
     let again = kvsim(folder.path())
         .args(["-c", "get a -q", "--data-dir", "d"])
         .output()
@@ -290,6 +299,7 @@ fn bad_input_changes_nothing() {
         ("put a 2 --consistency three", "KV-E201"),
         ("get a --consistency three", "KV-E201"),
     ];
+
     for (line, code) in cases {
         let script = format!("put a 1\nstats\n{line}\nstats\nget a\ncheck\n");
         let output = kvsim(&std::env::temp_dir())
@@ -297,6 +307,7 @@ fn bad_input_changes_nothing() {
             .write_stdin(script)
             .output()
             .expect("the program");
+
         let shown = &line[..line.len().min(60)];
         assert_eq!(output.status.code(), Some(1), "{shown}");
         let errors = objects(&output.stderr);
@@ -305,6 +316,7 @@ fn bad_input_changes_nothing() {
             (1, &code.into(), &3.into()),
             "{shown}"
         );
+
         let answers = objects(&output.stdout);
         assert_eq!(
             (&answers[1]["keys"], &answers[1]["copies"]),
@@ -366,6 +378,7 @@ fn dead_node_rejects_join_and_plain_removal() {
             )
         })
         .collect();
+
     assert_eq!(told, [("KV-E136", false), ("KV-E136", true)]);
     assert_eq!(answers[1]["nodes"].as_array().map(Vec::len), Some(3), "nothing was changed");
     assert_eq!(answers[2]["command"], "addnode");
@@ -382,12 +395,16 @@ fn dump_and_load_round_trip() {
             .expect("the program");
         (output.status.code(), objects(&output.stdout), objects(&output.stderr))
     };
+
     let (code, answers, _) = on(r#"put a 1; put "b c" " x\ty\r"; put d ""; dump d.tsv"#);
     assert_eq!((code, &answers[3]["keys"]), (Some(0), &3.into()));
+
     let dumped = fs::read(folder.path().join("d.tsv")).expect("the file");
     assert_eq!(text(&dumped), "a\t1\n\t\"b c\"\t\" x\\ty\\r\"\nd\t\n");
+
     let (_, answers, _) = on(r#"load d.tsv; get "b c"; get d; count"#);
     assert_eq!((&answers[1]["value"], &answers[2]["value"]), (&" x\ty\r".into(), &"".into()));
+
     let (code, _, errors) = on("put a 2; dump d.tsv");
     assert_eq!(
         (code, &errors[0]["code"]),
@@ -407,13 +424,17 @@ fn load_handles_bom_and_crlf() {
     };
     fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n")
         .expect("a file");
+
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
     assert!(loaded.contains("Windows line endings"), "{loaded:?}");
     assert!(loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
+
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
     assert_eq!(on("load wide.tsv; count"), "0 keys\n");
+
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
     assert!(dumped.contains("Dumped 2 keys"), "{dumped}");
+
     let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
     assert!(!again.contains("Windows"), "{again:?}");
     assert!(again.ends_with("1\r\n2\r\n"), "{again:?}");
@@ -518,6 +539,7 @@ fn argument_error_has_message_and_hint() {
             .args(arguments.split(' '))
             .output()
             .expect("the program");
+
         let said = text(&output.stderr);
         let [what, next] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
         assert!(what.starts_with("error[KV-E401]: "), "{said}");
@@ -532,6 +554,7 @@ fn only_failed_writes_say_nothing_changed() {
     let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; \
                  nodes; leader; members --as node1; plan addnode x; \
                  latency file:missing; dump .; get";
+
     for (nodes, trouble, write) in [
         ("1", "put k v", "removenode node1"),
         ("3", "put k v; kill node1; kill node2; advance 10s", "put k w"),

@@ -72,6 +72,7 @@ fn script_uses_visible_files_nearby() {
 fn script_cannot_read_outside_sandbox() {
     let home = Home::new();
     let absolute = home.path("data").display().to_string().replace('\\', "/");
+
     for file in [
         "../data",
         "sub/../../data",
@@ -103,6 +104,7 @@ fn script_cannot_write_outside_sandbox() {
     let home = Home::new();
     home.run(&["run", SCRIPT], "");
     let before = count_files(home.0.path());
+
     for file in [
         "../new.html",
         "../course/new.html",
@@ -115,6 +117,7 @@ fn script_cannot_write_outside_sandbox() {
         let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes"));
         assert_eq!(refusals(&output), 2, "{output}");
     }
+
     assert_eq!(count_files(home.0.path()), before);
     for file in ["old.html", "work/old.html"] {
         assert_eq!(fs::read_to_string(home.path(file)).unwrap(), "mine");
@@ -130,6 +133,7 @@ fn script_cannot_escape_via_symlink() {
     {
         std::os::unix::fs::symlink(target, home.path("work").join(link)).unwrap();
     }
+
     assert!(
         std::process::Command::new("mkfifo")
             .arg(home.path("work/fifo"))
@@ -137,6 +141,7 @@ fn script_cannot_escape_via_symlink() {
             .unwrap()
             .success()
     );
+
     // The comment is read when it is recorded, and must not wait for the FIFO.
     let script = "load out; load up/data; load hidden; load fifo; dump up/new; \
                   save broken.html --yes\n\
@@ -154,6 +159,7 @@ fn all_script_sources_are_confined() {
     let without_header: [&[&str]; 3] = [&["run", "-"], &["--ephemeral"], &["-c", &source]];
     let headers =
         with_header.map(|arguments| (arguments, "# with: --latency file:../data\nput a 1\n"));
+
     let loads = with_header
         .into_iter()
         .chain(without_header)
@@ -165,6 +171,7 @@ fn all_script_sources_are_confined() {
         assert!(refusals(&output) == 0, "{arguments:?}: {output}");
         assert!(!output.contains("KV-E402"), "{arguments:?}: {output}");
     }
+
     home.run(&["--data-dir", "d", "-c", "count"], "");
     let output = home.run(&["run", "--demo", SCRIPT], "dump ../new; dump d/node1/REMOVED\n");
     assert_eq!(output.matches("`dump` is not allowed in a chapter").count(), 2, "{output}");
@@ -195,6 +202,7 @@ fn oversized_lesson_is_rejected() {
 fn dump_round_trips_arbitrary_bytes() {
     let home = Home::new();
     let all: String = (0..=255).map(|byte| format!("\\x{byte:02x}")).collect();
+
     // The last value has the largest size, and each of its bytes is escaped.
     let largest = format!("\\n{}", "\\x00".repeat(1_023));
     let pairs = [
@@ -216,10 +224,12 @@ fn dump_round_trips_arbitrary_bytes() {
         let start = output.stdout.windows(8).rposition(|bytes| bytes == b"\n5 keys\n").unwrap();
         output.stdout[start..].to_vec()
     };
+
     assert_eq!(
         values(format!("{puts}dump all; count; {gets}")),
         values(format!("load all; count; {gets}"))
     );
+
     let dumped = text(&fs::read(home.path("work/all")).unwrap());
     assert!(dumped.contains("\n\t\"note\"\t\"one\\ntwo\\r\"\nplain\t\\n\n"), "{dumped}");
 }
@@ -240,6 +250,7 @@ fn killed_dump_leaves_no_file() {
         "ulimit -c 0; ulimit -f 4; exec \"$0\" -c 'load many; dump all'",
         env!("CARGO_BIN_EXE_kvsim"),
     ]);
+
     let output = shell.current_dir(home.path("work")).output().unwrap();
     assert!(!output.status.success(), "{output:?}");
     assert!(text(&output.stdout).contains("20 keys"), "{output:?}");
@@ -359,6 +370,7 @@ fn dash_is_refused_where_it_cannot_work() {
         let output = home.run(arguments, script);
         assert!(output.contains(refusal), "{arguments:?}: {output}");
     }
+
     let others = "save -; source -; lesson -; latency file:-";
     assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 4);
     assert!(!home.path("work/-").exists());

@@ -78,6 +78,7 @@ fn errors_of_the_grammar() {
         "disk node1 broken",
         "latency",
     ];
+
     let texts = lines.map(|line| {
         let first =
             statements(line.as_bytes()).and_then(|mut all| all.next().expect("a statement"));
@@ -126,6 +127,7 @@ fn help_covers_commands_and_terms() {
             .iter()
             .all(|word| printed("help all").contains(word))
     );
+
     let unknown =
         kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
     assert_eq!(
@@ -146,6 +148,7 @@ fn subcommand_help_hides_unsupported_flags() {
         assert!(!benchmark.contains(refused), "{refused} is in\n{benchmark}");
     }
     assert!(!printed("completions --help").contains("--data-dir"));
+
     let ui = printed("ui --help");
     assert!(ui.contains("--seed <N>"), "{ui}");
     assert!(!ui.contains("--format"), "{ui}");
@@ -172,6 +175,7 @@ fn unsupported_shared_flags_are_rejected() {
         );
         assert!(said.contains("does not take `--bail`"), "{said}");
     }
+
     for (arguments, refused) in [
         ("ui --bail", "`ui` does not take `--bail`"),
         ("--format json ui", "`ui` does not take `--format`"),
@@ -233,10 +237,12 @@ fn man_pages_cover_program_and_subcommands() {
     {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
+
     let benchmark = printed("man benchmark");
     assert!(benchmark.contains(".TH kvsim-benchmark 1"), "{benchmark}");
     assert!(benchmark.contains("value\\-size"), "{benchmark}");
     assert!(!benchmark.contains("max\\-value"), "{benchmark}");
+
     let unknown =
         kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));

@@ -27,6 +27,7 @@ fn interrupted_load_keeps_acknowledged_lines() {
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
     let commands = "load data.tsv; put after 1";
     let mut child = spawn(folder.path(), &["-c", commands, "--data-dir", "d", "--format", "json"]);
+
     // Without a buffer, the rest stays in the pipe.
     let notes = BufReader::with_capacity(1, child.stderr.as_mut().expect("its notes"));
     let report =
@@ -34,6 +35,7 @@ fn interrupted_load_keeps_acknowledged_lines() {
     let (code, said) = interrupt(child);
     assert_eq!(code, Some(130), "{said}");
     assert!(said.ends_with("The data is saved in d.\n"), "{said}");
+
     let stopped = said.lines().rfind(|line| line.starts_with('{')).map(parsed).expect("an error");
     let message = stopped["message"].as_str().expect("a message");
     let keys: u64 = message
@@ -42,11 +44,13 @@ fn interrupted_load_keeps_acknowledged_lines() {
         .unwrap_or_else(|| panic!("{message}"));
     assert!(keys >= parsed(&report)["lines"].as_u64().expect("a count"), "{message}");
     assert!(keys < 200_000, "{message}");
+
     let found = kvsim(folder.path())
         .args(["-c", "count; get after; check", "--data-dir", "d", "--format", "json"])
         .output()
         .expect("the program");
     assert_eq!(found.status.code(), Some(0));
+
     let out = text(&found.stdout);
     let answers: Vec<_> = out.lines().map(parsed).collect();
     assert_eq!(answers[0]["count"], keys, "neither less nor more");

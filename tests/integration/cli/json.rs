@@ -40,6 +40,7 @@ fn single_key_command_fields() {
         assert_eq!(object["version"].is_string(), commands != "get a");
         assert!(object["virtual_us"].as_u64().unwrap() > 0);
     }
+
     let object = last("set a 1; REMOVE a");
     assert_fields(&object, &format!("{REQUEST} existed"));
     assert_eq!(
@@ -94,6 +95,7 @@ fn inspection_command_fields() {
     assert_eq!(last("put b 2; put a 1; keys")["keys"], value!(["a", "b"]));
     assert_eq!(last("put a 1; keys node1")["keys"], value!(["a"]));
     assert_eq!(last("put a 1; count"), value!({"command": "count", "ok": true, "count": 1}));
+
     let object = last("clock");
     assert_fields(&object, "command ok virtual_us event_hash");
     assert_eq!(object["event_hash"].as_str().unwrap().len(), 16);
@@ -102,6 +104,7 @@ fn inspection_command_fields() {
         "command ok violations checked unchecked stale_reads conflict_count lost_writes \
          lost_to_disks lost_to_removal lost_to_skew lost_to_updates",
     );
+
     let object = last("put a 1; events 5");
     assert_fields(&object, "command ok events");
     assert_fields(&object["events"][0], "virtual_us node kind detail");

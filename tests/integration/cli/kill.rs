@@ -28,6 +28,7 @@ const MADE: [&str; 8] =
 #[ignore = "slow"]
 fn first_start_is_atomic_under_sigkill() {
     let (mut anew, mut whole) = (0, 0);
+
     for kill in 0..3 * MADE.len() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
@@ -38,6 +39,7 @@ fn first_start_is_atomic_under_sigkill() {
             .stderr(Stdio::null())
             .spawn()
             .expect("the program");
+
         let until = folder.path().join(MADE[kill % MADE.len()]);
         let mut turns = 0;
         // The last never comes: that start has ended when it is killed.
@@ -49,15 +51,18 @@ fn first_start_is_atomic_under_sigkill() {
         }
         child.kill().expect("a kill");
         child.wait().expect("an end");
+
         let (code, out, said) = on_directory(folder.path(), "nodes; put a 1; check", &[]);
         assert_eq!(code, Some(0), "killed after {}: {out}{said}", until.display());
         assert!(said.contains("Simulating 3 nodes"), "{said}");
         *(if said.contains("3 nodes in d ") { &mut anew } else { &mut whole }) += 1;
+
         let (code, out, said) = on_directory(folder.path(), "get a -q", &[]);
         assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
         assert!(said.contains("3 nodes, restored"), "{said}");
         assert!(said.contains("is saved in d.\n"), "{said}");
     }
+
     // Which of the two a kill leaves is the machine's choice; the tests of the directory end its
     // start at every step.
     eprintln!("{anew} starts begun anew, {whole} found whole");

@@ -157,8 +157,9 @@ fn exercises_accept_only_correct_solutions() {
             [(right, 0, all), (wrong, 1, 0), ("nodes; solution; next", 1, 0)]
         {
             let (ended, output) = mark(&number.to_string(), answer);
+            assert_eq!(ended, code, "{answer}: {output}");
             assert!(
-                ended == code && output.starts_with(&format!("Solved {solved} of {all} ")),
+                output.starts_with(&format!("Solved {solved} of {all} ")),
                 "{answer}: {output}"
             );
         }
@@ -176,10 +177,9 @@ fn builtin_solutions_complete_lessons() {
         ));
         let places =
             ["=> Right.", "  [ ] ", "=> Solved.", "[end of the"].map(|part| output.find(part));
-        assert!(
-            places[0].is_some() && places.is_sorted() && !output.contains("warning:"),
-            "{output}"
-        );
+        assert!(places[0].is_some(), "{output}");
+        assert!(places.is_sorted(), "{output}");
+        assert!(!output.contains("warning:"), "{output}");
     }
 }
 
@@ -188,7 +188,8 @@ fn builtin_solutions_complete_lessons() {
 fn exercises_reject_lazy_solutions() {
     for (number, answer) in LAZY_SOLUTIONS {
         let (code, output) = mark(&number.to_string(), answer);
-        assert!(code == 1 && output.starts_with("Solved 0 of "), "{number} {answer}: {output}");
+        assert_eq!(code, 1, "{number} {answer}: {output}");
+        assert!(output.starts_with("Solved 0 of "), "{number} {answer}: {output}");
     }
 }
 
@@ -204,6 +205,7 @@ fn lessons_wait_after_each_screen() {
             .output()
             .unwrap();
         let output = text(&output.stdout);
+
         let mut rows = 0;
         for line in output.lines() {
             rows += line.chars().count().div_ceil(80).max(1);
@@ -229,7 +231,8 @@ fn checklist_fills_in_as_student_works() {
         ["  [x] node2 is down", "  [x] two writes are acknowledged"],
     ];
     assert_eq!(items, expected.concat(), "{output}");
-    assert!(output.contains("=> Solved.") && !output.contains("start over"), "{output}");
+    assert!(output.contains("=> Solved."), "{output}");
+    assert!(!output.contains("start over"), "{output}");
 }
 
 #[test]
@@ -258,7 +261,8 @@ fn list_marks_solved_lessons() {
     assert!(played("lesson 1; b; solution; lesson").contains("Continue with `lesson 2`."));
 
     let own = typed("# exercise: Write.\n# goal: writes = 1\n", "put a 1\nlesson\n");
-    assert!(own.contains("=> Solved.") && own.contains("[ ]  1  The ring"), "{own}");
+    assert!(own.contains("=> Solved."), "{own}");
+    assert!(own.contains("[ ]  1  The ring"), "{own}");
 }
 
 #[test]
@@ -267,13 +271,15 @@ fn list_groups_the_lessons() {
     let headings = list.lines().filter_map(|line| Some(line.split_once("[ ]")?.0.trim()));
     let groups: Vec<_> = headings.filter(|heading| !heading.is_empty()).collect();
     assert_eq!(groups, ["Placement", "Storage", "Replication", "Failures", "Concurrency", "Load"]);
-    assert!(lessons().len() <= 20 && list.lines().all(|line| line.len() <= 40), "{list}");
+    assert!(lessons().len() <= 20, "{list}");
+    assert!(list.lines().all(|line| line.len() <= 40), "{list}");
 }
 
 #[test]
 fn course_starts_with_the_simplest_ring() {
     let output = played("lesson 1");
-    assert!(output.contains("1 virtual node each") && output.contains("1 replica "), "{output}");
+    assert!(output.contains("1 virtual node each"), "{output}");
+    assert!(output.contains("1 replica "), "{output}");
 }
 
 /// The page has a button only for a command that is spelled out.
@@ -296,7 +302,8 @@ fn questions_come_before_their_answers() {
     {
         let before = played(&format!("lesson {number}"));
         let after = played(&format!("lesson {number}; next"));
-        assert!(!before.contains(giveaway) && after.contains(giveaway), "{giveaway}: {after}");
+        assert!(!before.contains(giveaway), "{giveaway}: {after}");
+        assert!(after.contains(giveaway), "{giveaway}: {after}");
     }
 }
 
@@ -321,6 +328,7 @@ fn partition_lesson_overrules_a_quorum() {
 fn exercise_can_fix_the_arguments_of_a_command() {
     let lesson =
         "# exercise: Write.\n# allowed: get, `put a VALUE` `kill node3`\n# goal: writes = 1\n";
+
     for (answer, code) in [
         ("put a 1", 0),
         ("explain put a 2", 0),
@@ -382,6 +390,7 @@ fn lessons_name_only_commands_that_exist() {
         step => step.paragraphs(),
     });
     let folder = tempfile::tempdir().unwrap();
+
     for text in texts {
         for command in text.split('`').skip(1).step_by(2).flat_map(|quoted| quoted.split("; ")) {
             let words: Vec<_> = command.split(' ').collect();
@@ -412,12 +421,11 @@ fn lessons_name_only_commands_that_exist() {
 #[test]
 fn virtual_nodes_conclusion_needs_virtual_nodes() {
     let output = played("lesson 2; a; addnode c; removenode node1; config vnodes 2");
-    assert!(
-        output.matches("is not allowed").count() == 2 && !output.contains("Solved"),
-        "{output}"
-    );
+    assert_eq!(output.matches("is not allowed").count(), 2, "{output}");
+    assert!(!output.contains("Solved"), "{output}");
     let output = played("lesson 2; a; config vnodes 64");
-    assert!(output.contains("64 virtual nodes") && output.contains("=> Solved."), "{output}");
+    assert!(output.contains("64 virtual nodes"), "{output}");
+    assert!(output.contains("=> Solved."), "{output}");
 }
 
 #[test]
@@ -431,7 +439,8 @@ fn hinted_weight_solves_ring_changes() {
 fn cache_lesson_names_an_eviction_before_its_workload() {
     let output = played(&walkthrough(4));
     let places = ["c evicts x", "a = 1  least", "kvsim> clients"].map(|part| output.find(part));
-    assert!(places[0].is_some() && places.is_sorted(), "{output}");
+    assert!(places[0].is_some(), "{output}");
+    assert!(places.is_sorted(), "{output}");
     assert!(played("lesson 4; cache node1").contains("x = 5  least"));
 }
 
@@ -474,7 +483,8 @@ fn large_skew_does_not_solve_lost_write_exercise() {
     let output = played(
         "lesson 15; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; next",
     );
-    assert!(output.contains("get apple\nb\n") && !output.contains("Solved"), "{output}");
+    assert!(output.contains("get apple\nb\n"), "{output}");
+    assert!(!output.contains("Solved"), "{output}");
     // Both the lesson and the second put say why.
     assert_eq!(output.matches("Cassandra").count(), 2, "{output}");
 }
@@ -483,7 +493,8 @@ fn large_skew_does_not_solve_lost_write_exercise() {
 fn ring_omits_keys_of_earlier_lesson() {
     let output = played("lesson 7; lesson 2");
     let (_, ring) = output.split_once("kvsim> ring\n").unwrap();
-    assert!(ring.contains("node5") && !ring.contains("apple"), "{output}");
+    assert!(ring.contains("node5"), "{output}");
+    assert!(!ring.contains("apple"), "{output}");
 }
 
 #[test]
@@ -494,6 +505,7 @@ fn failing_builtin_solution_warns() {
         "# exercise: Kill.\n# goal: nodes_down = 2\n# solution: kill node1\n",
     )
     .unwrap();
+
     for arguments in [&["-c", "lesson own; solution"][..], &["lesson", "own", "--save", "own.html"]]
     {
         let output = kvsim(folder.path()).args(arguments).output().unwrap();
@@ -509,10 +521,8 @@ fn failing_builtin_solution_warns() {
 #[test]
 fn lesson_is_isolated_from_session() {
     let output = played("put apple mine; lesson 7; 1; all three; lesson 6; leave; get apple; hint");
-    assert!(
-        output.contains("No, the answer is b.") && output.contains("own cluster.\nmine\n"),
-        "{output}"
-    );
+    assert!(output.contains("No, the answer is b."), "{output}");
+    assert!(output.contains("own cluster.\nmine\n"), "{output}");
     assert!(output.contains("unknown command 'hint'"), "{output}");
 }
 
@@ -533,15 +543,16 @@ fn custom_exercises_are_graded_in_order() {
         mark(OWN, &format!("{two}\naddnode node3\nexit")),
         (0, "Solved 3 of 3 exercises.\n".to_owned())
     );
+
     let (code, output) =
         mark(OWN, &format!("{two}; save a.html; dump a.tsv; source answer; lesson 1"));
+    assert_eq!(code, 1, "{output}");
     assert!(
-        code == 1
-            && output.starts_with(
-                "Solved 2 of 3 exercises.\n\
+        output.starts_with(
+            "Solved 2 of 3 exercises.\n\
                  Not solved: Spread it.\n\
                  Missing: largest share of the ring: at most 40% (now 5"
-            ),
+        ),
         "{output}"
     );
     assert_eq!(output.matches("is not allowed in a solution").count(), 4);
@@ -562,7 +573,8 @@ fn exercise_can_change_virtual_nodes() {
     assert!(text(&output.stderr).contains("has made only 1"), "{output:?}");
     assert!(text(&output.stdout).contains("has 1 virtual node.\n1\n"), "{output:?}");
     let recording = fs::read_to_string(folder.path().join("a.html")).unwrap();
-    assert!(recording.contains("Uneven.") && recording.contains("Make it even."));
+    assert!(recording.contains("Uneven."));
+    assert!(recording.contains("Make it even."));
 }
 
 #[test]
@@ -631,7 +643,8 @@ fn invalid_lesson_reports_its_error() {
         ("put a 1\n# hint: x\n", "must follow `# exercise:`"),
     ] {
         let (code, output) = mark(lesson, "");
-        assert!(code == 1 && output.contains(problem), "{output}");
+        assert_eq!(code, 1, "{output}");
+        assert!(output.contains(problem), "{output}");
     }
 }
 
@@ -650,9 +663,11 @@ fn grading_counts_only_students_commands() {
                 &number.to_string(),
                 &fs::read_to_string(folder.path().join("a.kvsim")).unwrap(),
             );
-            assert!(ended == code && !output.contains("not allowed"), "{number} {work}: {output}");
+            assert_eq!(ended, code, "{number} {work}: {output}");
+            assert!(!output.contains("not allowed"), "{number} {work}: {output}");
         }
     }
+
     assert_eq!(mark(&"# exercise: x\n# goal: nodes = 4\n".repeat(2), "addnode node4").0, 0);
 }
 

@@ -66,7 +66,8 @@ fn with_data() -> TempDir {
 fn assert_refused_unchanged(root: &Path, expected: &str) {
     let before = image(root);
     let assert_error = |error: String, start: &str| {
-        assert!(error.starts_with(start) && error.contains(expected), "{error}")
+        assert!(error.starts_with(start), "{error}");
+        assert!(error.contains(expected), "{error}");
     };
     for arguments in ["-c check", "-c check --recover prefix", &format!("node {}", free_port())] {
         let mut program = kvsim(root);

@@ -110,18 +110,23 @@ fn first_put_is_explained_once() {
 fn tab_completes_commands_nodes_and_keys() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
+
     terminal.send("pu\tbanana 1\r").expect("keys");
     see(&mut terminal, "PUT banana = 1");
     see(&mut terminal, PROMPT);
+
     terminal.send("get b\t\r").expect("keys");
     see(&mut terminal, "Read from node1 (cache miss) and node2 in ");
     see(&mut terminal, PROMPT);
+
     terminal.send("addn\t\t\r").expect("keys");
     see(&mut terminal, "Node added: node4");
     see(&mut terminal, PROMPT);
+
     terminal.send("get banana --cons\tal\t\r").expect("keys");
     see(&mut terminal, "Read from node1 (cache hit), node3 and node2 in ");
     see(&mut terminal, PROMPT);
+
     assert_eq!(leave(terminal), 0);
 }
 
@@ -210,6 +215,7 @@ fn ctrl_c_stops_running_command() {
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("load data.tsv; put after 1\r").expect("keys");
+
     // The bar of progress: the load is under way.
     see(&mut terminal, " of ");
     terminal.send(CTRL_C).expect("a key");
@@ -250,14 +256,17 @@ fn history_persists_across_sessions() {
         terminal.send(line).expect("keys");
         see(&mut terminal, answer);
     }
+
     see(&mut terminal, "2  history");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
+
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("\x1b[A\x1b[A\r").expect("keys");
     see(&mut terminal, "PUT first = 1");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
+
     let kept = fs::read_to_string(folder.path().join("kvsim/history")).expect("the history");
     assert!(kept.contains("put first 1"), "{kept}");
     assert!(!kept.contains("secret"), "{kept}");
@@ -359,6 +368,7 @@ fn typeahead_runs_after_command() {
 #[test]
 fn ctrl_c_discards_queued_lines() {
     let folder = temporary();
+
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     for lines in [
         "clock; advance 1000h\rput a 1\rput b 2\r",
@@ -375,6 +385,7 @@ fn ctrl_c_discards_queued_lines() {
         see(&mut terminal, "0 keys");
         see(&mut terminal, PROMPT);
     }
+
     // A question is a part of the command that asks it.
     terminal.send("\x1b[200~clear --data\nput a 1\n\x1b[201~\r").expect("keys");
     see(&mut terminal, "[y/N] ");
@@ -397,6 +408,7 @@ fn clear_data_requires_confirmation() {
     terminal.send("put a 1\r").expect("keys");
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, PROMPT);
+
     for (answer, told, left) in [
         ("n\r", "Nothing was changed", "1 key"),
         (CTRL_C, "Nothing was changed", "1 key"),
@@ -411,12 +423,14 @@ fn clear_data_requires_confirmation() {
         see(&mut terminal, left);
         see(&mut terminal, PROMPT);
     }
+
     assert_eq!(leave(terminal), 0);
 }
 
 #[test]
 fn goto_and_reset_ask_in_a_data_directory() {
     let folder = temporary();
+
     let mut terminal = start(folder.path(), &[]);
     for (typed, shown) in [
         ("put a 1; put b 1; put c 1; advance 1s; goto 500ms", "this also changes the data in"),
@@ -437,6 +451,7 @@ fn goto_and_reset_ask_in_a_data_directory() {
             see(&mut terminal, PROMPT);
         }
     }
+
     assert_eq!(leave(terminal), 0);
 }
 
@@ -477,6 +492,7 @@ fn lesson_lists_wrap_with_an_indent() {
 fn script_tables_fit_terminal_width() {
     let folder = temporary();
     fs::write(folder.path().join("script"), "put a 1; metrics").expect("a file");
+
     for (columns, has_all) in [("40", false), ("80", true), ("200", true)] {
         for arguments in [["-c", "put a 1; metrics"], ["run", "script"]] {
             let (text, code) = in_columns(folder.path(), columns, &arguments);
@@ -495,6 +511,7 @@ fn script_tables_fit_terminal_width() {
 #[test]
 fn demo_pauses_after_each_chapter() {
     let folder = temporary();
+
     let mut terminal = spawn(folder.path(), &["--demo"]);
     for (heading, answer) in [
         ("--- 1 of 8", "\r"),
@@ -506,8 +523,10 @@ fn demo_pauses_after_each_chapter() {
         see(&mut terminal, MORE);
         terminal.send(answer).expect("keys");
     }
+
     see(&mut terminal, "--- 6 of 8: ");
     see(&mut terminal, MORE);
+
     // Two answers at once.
     terminal.send("\rq\r").expect("keys");
     see(&mut terminal, "--- 7 of 8: ");
@@ -533,18 +552,22 @@ fn ctrl_c_ends_demo_mid_chapter() {
 fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
+
     terminal.send("demo 5\r").expect("keys");
     see(&mut terminal, "--- 5 of 8: ");
     see(&mut terminal, "=> Any two quorums");
     see(&mut terminal, PROMPT);
+
     terminal.send("demo; count\r").expect("keys");
     see(&mut terminal, MORE);
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "Stopped before the rest of the line");
     see(&mut terminal, PROMPT);
+
     terminal.send("put a 1; count\r").expect("keys");
     see(&mut terminal, "1 key");
     see(&mut terminal, PROMPT);
+
     assert_eq!(leave(terminal), 0);
 }
 

@@ -69,6 +69,7 @@ fn check_page(path: &Path, make: impl FnOnce(&str) -> String) {
 fn docs_fit_size_limits() {
     assert!(text(&readme()).len() < 10_000);
     assert_eq!(guide::pages().count() + 1, pages().len(), "each page is one of the guide's");
+
     for path in pages().into_iter().filter(|path| *path != readme()) {
         let page = text(&path);
         // What kvsim prints itself has the width of an explanation.
@@ -105,6 +106,7 @@ fn every_error_code_is_explained_once() {
 #[test]
 fn referenced_files_exist() {
     let mut named = 0;
+
     for path in pages() {
         let page = text(&path);
         let folder = path.parent().expect("its folder");
@@ -120,11 +122,13 @@ fn referenced_files_exist() {
         });
         let paths =
             paths.filter_map(|code| code.split(' ').next()).map(|code| Path::new(ROOT).join(code));
+
         for file in links.chain(paths) {
             assert!(file.exists(), "{}: {}", path.display(), file.display());
             named += 1;
         }
     }
+
     assert!(named > 20, "{named} files");
 }
 

@@ -628,6 +628,7 @@ fn nodes_fit_40_columns() {
         String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL }))
             .expect("text")
     };
+
     for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
     }

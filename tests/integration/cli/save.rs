@@ -81,12 +81,14 @@ fn lecture_recording_explains_conflict() {
     let value =
         |op: &Value| &of_kind(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
     assert_eq!([value(&conflict["ops"][0]), value(&conflict["ops"][1])], ["milk,eggs", "milk,tea"]);
+
     let fate = |send: &Value| {
         &of_kind(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"]
     };
     let crossing = of_kind(&events, "send")
         .filter(|send| send["op"] == conflict["ops"][0] && send["to"] != "node1");
     assert_eq!(crossing.map(fate).collect::<Vec<_>>(), ["cut", "cut"]);
+
     let on_node1 = of_kind(&events, "store")
         .filter(|store| store["node"] == "node1")
         .map(|store| &store["value"]);
@@ -109,8 +111,10 @@ fn recording_matches_command_output() {
     let (events, answers) = (page_events(&file), objects(output.as_bytes()));
     let answer =
         |command: &str| answers.iter().find(|answer| answer["command"] == command).unwrap();
+
     assert_connected(&events);
     assert_eq!(page_data(&file)["recordings"][0]["event_hash"], answer("clock")["event_hash"]);
+
     for node in answer("stats")["nodes"].as_array().unwrap() {
         let last =
             |kind| of_kind(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
@@ -119,20 +123,24 @@ fn recording_matches_command_output() {
             [&node["state"], &node["keys"]]
         );
     }
+
     assert_eq!(
         of_kind(&events, "beliefs").next_back().unwrap()["leader"],
         answer("leader")["leader"]
     );
     assert!(of_kind(&events, "beliefs").any(|beliefs| beliefs["dead"] == json!(["node2"])));
+
     let stores = of_kind(&events, "store").filter(|store| store["key"] == "a");
     let held: BTreeMap<_, _> =
         stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
     for replica in answer("where")["replicas"].as_array().unwrap() {
         assert_eq!(held[&replica.as_str()], "2");
     }
+
     let hints =
         of_kind(&events, "hint").filter(|hint| hint["key"] == "a").map(|hint| &hint["what"]);
     assert_eq!(hints.collect::<Vec<_>>(), ["kept", "delivered"]);
+
     let marks: BTreeSet<_> =
         of_kind(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
     assert_eq!(
@@ -172,6 +180,7 @@ fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
 fn recorded_log_reflects_power_loss() {
     let commands = format!("{} kill node1 --power-loss; restart node1", "put a 1; ".repeat(30));
     let (file, output) = saved("a.html", &["--sync", "never", "--format", "json", "-c", &commands]);
+
     let events = page_events(&file);
     let before = |text: &str| {
         log_of(&events[..events.iter().position(|event| event["text"] == text).unwrap()])
@@ -181,6 +190,7 @@ fn recorded_log_reflects_power_loss() {
     assert!(records.len() as u64 == written, "{left} of {written}");
     assert!(left < written, "{left} of {written}");
     assert!(output.contains(&format!("{left} records kept")), "{left}: {output}");
+
     let mut until_answered = events.iter().take_while(|event| event["type"] != "end");
     assert!(
         until_answered.any(|event| event["records"][0][1] == "put"),
@@ -287,9 +297,11 @@ fn recording_does_not_change_a_run() {
             "--save",
             "a.html",
         ];
+
         let folder = tempdir().unwrap();
         let output = simulate::program(folder.path()).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
+
         let file = fs::read_to_string(folder.path().join("a.html")).unwrap();
         let events = page_events(&file);
         let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
@@ -419,6 +431,7 @@ fn saved_script_replays_to_same_hash() {
         "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; \
          advance 3s; goto 12s; get a"
     );
+
     let shape = ["--seed", "7", "--nodes", "4", "--latency", "uniform:1,3", "--read", "one"];
     for flags in [&[][..], &shape, &["--data-dir", "data"]] {
         let (script, output) = saved("a.kvsim", &[flags, &["-c", &commands]].concat());
@@ -442,6 +455,7 @@ fn save_replays_to_the_live_recording() {
     for folder in [&live, &replayed] {
         run(folder.path(), &["--data-dir", "data", "-c", "put old 1"]);
     }
+
     let (_, expected) = run(
         live.path(),
         &[
@@ -453,6 +467,7 @@ fn save_replays_to_the_live_recording() {
             "b.svg",
         ],
     );
+
     let (_, found) = run(
         replayed.path(),
         &["--data-dir", "data", "-c", &format!("{commands}; save a.html; save a.svg; clock")],
@@ -460,6 +475,7 @@ fn save_replays_to_the_live_recording() {
     let hash =
         |output: &str| output.lines().find(|line| line.contains("event hash")).unwrap().to_owned();
     assert_eq!(hash(&found), hash(&expected));
+
     for name in ["a.html", "a.svg"] {
         assert!(
             fs::read(live.path().join(name)).unwrap()
@@ -510,6 +526,7 @@ fn save_rejects_existing_or_invalid_paths() {
     let folder = tempdir().unwrap();
     let old = folder.path().join("old.html");
     fs::write(&old, "old").unwrap();
+
     for (arguments, why) in [
         (&["-c", "save old.html"][..], "the file exists"),
         (&["-c", "put a 1", "--save", "old.html"], "the file exists"),
@@ -525,6 +542,7 @@ fn save_rejects_existing_or_invalid_paths() {
         assert!(output.contains(why), "{arguments:?}: {output}");
         assert!(!output.contains("PUT"), "{arguments:?}: {output}");
     }
+
     assert_eq!(fs::read_to_string(&old).unwrap(), "old");
     assert_eq!(run(folder.path(), &["-c", "save old.html --yes"]).0, 0);
     assert!(fs::read_to_string(&old).unwrap().contains("event_hash"));
@@ -536,10 +554,9 @@ fn values_are_escaped_in_markup() {
     let hostile = "</script><script>alert(1)</script><!--";
     let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
     let data = page_data(&page);
-    assert_eq!(
-        of_kind(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"],
-        hostile
-    );
+    let events = data["recordings"][0]["events"].as_array().unwrap();
+    assert_eq!(of_kind(events, "start").next().unwrap()["value"], hostile);
+
     for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
         let (svg, _) = saved("a.svg", &["-c", commands]);
         assert!(svg.contains("&lt;b&gt;&amp;"), "{svg}");
@@ -569,6 +586,7 @@ fn svg_compares_only_with_enough_keys() {
              advance 9s; removenode node3 --force")
         .contains("was lost with node3")
     );
+
     let few = svg("fill 20; addnode node4");
     assert!(few.contains("<title>node4 joins"));
     assert!(!few.contains("hash mod N"));
@@ -589,6 +607,7 @@ fn dots_follow_the_stored_keys() {
     ] {
         let (page, _) = saved("a.html", &["-c", commands]);
         let data = page_data(&page);
+
         let last = |kind| {
             of_kind(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"]
                 .clone()
@@ -624,11 +643,13 @@ fn each_chapter_gets_own_recording() {
         format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # output hidden\n"),
     )
     .unwrap();
+
     let data = page_data(&saved("a.html", &["run", "--demo", path.to_str().unwrap()]).0);
     let recordings = data["recordings"].as_array().unwrap();
     assert_eq!((recordings.len(), &recordings[1]["title"]), (2, &json!("Two")));
     let second = recordings[1]["events"].as_array().unwrap();
     assert_eq!(["node", "command", "answer"].map(|kind| of_kind(second, kind).count()), [5, 1, 0]);
+
     let (_, output) = run(folder.path(), &["run", "two.kvsim"]);
     assert!(output.contains("`kvsim run --demo` gives each its own"), "{output}");
     assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
@@ -644,6 +665,7 @@ fn source_runs_in_current_session() {
     .unwrap();
     let (code, output) =
         run(folder.path(), &["-c", "put a 1; source a; get b; source none; save b.kvsim"]);
+
     for part in [
         "\n1\n",
         "\n2\n",
@@ -654,6 +676,7 @@ fn source_runs_in_current_session() {
         assert!(code == 1, "{part}: {output}");
         assert!(output.contains(part), "{part}: {output}");
     }
+
     assert!(
         fs::read_to_string(folder.path().join("b.kvsim"))
             .unwrap()
@@ -757,6 +780,7 @@ fn saved_script_repeats_failed_steps() {
         "source missing.kvsim",
         "get b --via @nobody",
     ];
+
     for (start, step) in steps
         .map(|step| ("begin; put a 1", step))
         .into_iter()

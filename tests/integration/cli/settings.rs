@@ -75,6 +75,7 @@ fn cache_size_applies_to_all_nodes() {
 fn power_loss_follows_the_sync_policy() {
     const PUT: &str = "put a 1 --consistency all";
     const LOSS: &str = "kill node1 --power-loss";
+
     for (from, commands, is_synced, is_restored) in [
         ("never", format!("{PUT}; config sync always; {LOSS}"), true, false),
         ("never", format!("config sync always; {PUT}; {LOSS}"), true, false),

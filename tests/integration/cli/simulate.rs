@@ -33,6 +33,7 @@ fn simulate(flags: &str) -> (Option<i32>, String, String) {
 fn campaign_prints_summary() {
     let (code, out, said) = simulate("--seeds 1..5 --ops 100");
     assert_eq!((code, said.as_str()), (Some(0), ""), "{out}");
+
     for line in [
         "4 seeds, 1 to 4, profile default\n",
         "400 operations: ",
@@ -42,6 +43,7 @@ fn campaign_prints_summary() {
     ] {
         assert!(out.contains(line), "{line} in {out}");
     }
+
     let (_, again, _) = simulate("--seeds 1..5 --ops 100 --threads 7");
     let hash =
         |out: &str| out.lines().find(|line| line.starts_with("campaign hash")).map(str::to_owned);

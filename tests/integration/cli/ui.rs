@@ -137,6 +137,7 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let mut ui = Ui::start(&[]);
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
+
     let posts = "command speed complete stop continue undo replay preview layer save".split(' ');
     for start in &posts
         .map(|path| format!("POST /{path}"))
@@ -159,12 +160,15 @@ fn foreign_requests_and_file_commands_are_rejected() {
             );
         }
     }
+
     assert_eq!(["NaN", "-1", "11"].map(|speed| ui.post("/speed", speed)), [400; 3]);
+
     let rings = [r#"{"vnodes":0,"replicas":1}"#, r#"{"vnodes":1,"replicas":8}"#, "{}"];
     assert_eq!(
         rings.map(|ring| [ui.post("/replay", ring), ui.post("/preview", ring)]),
         [[400; 2]; 3]
     );
+
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
     assert_eq!(
         [ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")],
@@ -195,7 +199,8 @@ fn browser_without_token_gets_a_sentence() {
     let answer =
         std::io::read_to_string(request(&ui.host, "GET /", &format!("Host: {}", ui.host), ""))
             .unwrap();
-    assert!(answer.contains("text/html") && answer.contains("Open the full URL"), "{answer}");
+    assert!(answer.contains("text/html"), "{answer}");
+    assert!(answer.contains("Open the full URL"), "{answer}");
     assert!(!answer.contains(&ui.query));
 }
 
@@ -388,7 +393,8 @@ fn replayed_session_saves_replayable_script() {
         serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 })
     );
     let script = replayable_script(&mut ui);
-    assert!(script.contains("--replicas 2 --vnodes 4") && script.contains("9s\ngoto "), "{script}");
+    assert!(script.contains("--replicas 2 --vnodes 4"), "{script}");
+    assert!(script.contains("9s\ngoto "), "{script}");
 }
 
 #[test]

@@ -189,6 +189,7 @@ fn show_counts_the_keys_that_reads_cannot_get() {
     let reads = |level: &str| -> String {
         (1..=100).map(|key| format!("get key{key} --consistency {level}; ")).collect()
     };
+
     for zones in ["1", "2", "3"] {
         let failure = "fill 100; kill node1; kill node2; kill node3; show";
         let flags = ["--nodes", "6", "--zones", zones];

@@ -32,8 +32,10 @@ fn initial_nodes_start_immediately() {
         fill(&mut cluster, 10);
         assert_sound(&mut cluster);
     }
+
     let many = ClusterConfig { nodes: 1_025, ..small(1) };
     assert_eq!(Cluster::open(many, Backing::Memory).unwrap_err().code(), "KV-E401");
+
     let no_tokens = ClusterConfig { nodes: 1, vnodes: 0, ..small(1) };
     assert_eq!(Cluster::open(no_tokens, Backing::Memory).unwrap_err().code(), "KV-E401");
 }
@@ -57,12 +59,15 @@ fn put_get_delete() {
         "{:?}",
         written.took
     );
+
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
     assert_eq!(read.repaired, []);
+
     let deleted = cluster.delete(b"apple", &PLAIN).unwrap();
     assert!(deleted.existed);
     assert!(deleted.version > written.version);
+
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (None, Some(deleted.version)));
     assert!(!cluster.delete(b"apple", &PLAIN).unwrap().existed);
@@ -114,6 +119,7 @@ fn bad_input_changes_nothing() {
         assert_eq!(result.unwrap().code(), "KV-E135");
     }
     assert_eq!(cluster.clear_data().unwrap(), 0);
+
     cluster.add_node("a", 1.0).unwrap();
     let hash = cluster.inspect().event_hash();
     assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
@@ -126,6 +132,7 @@ fn bad_input_changes_nothing() {
     for weight in [0.0, -1.0, 0.01, 257.0, f64::NAN, f64::INFINITY] {
         assert_eq!(code(cluster.add_node("b", weight)), "KV-E401", "{weight}");
     }
+
     for result in [
         cluster.remove_node("b", false).err(),
         cluster.kill("b").err(),
@@ -135,6 +142,7 @@ fn bad_input_changes_nothing() {
     ] {
         assert_eq!(result.unwrap().code(), "KV-E133");
     }
+
     assert_eq!(code(cluster.restart("a")), "KV-E136");
     assert_eq!(cluster.inspect().event_hash(), hash);
     assert_eq!(cluster.inspect().nodes().len(), 1);
@@ -163,8 +171,10 @@ fn concurrent_ring_change_is_rejected() {
     assert_eq!(code(cluster.start_add_node("B", 1.0)), "KV-E134");
     assert_eq!(code(cluster.start_remove_node("node1", false)), "KV-E301");
     assert_eq!(code(cluster.clear_data()), "KV-E301");
+
     let states = cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>();
     assert_eq!(states, [NodeState::Joining, NodeState::Up]);
+
     let mut stages = Vec::new();
     while let Some((stage, percent)) = cluster.inspect().ring_change() {
         assert!(percent <= 100);
@@ -173,6 +183,7 @@ fn concurrent_ring_change_is_rejected() {
         }
         cluster.step();
     }
+
     assert_eq!(
         stages,
         [
@@ -185,6 +196,7 @@ fn concurrent_ring_change_is_rejected() {
     );
     assert!(cluster.session().take_ring_change().unwrap().1.is_ok());
     assert!(cluster.session().take_ring_change().is_none());
+
     cluster.start_remove_node("node1", false).unwrap();
     assert_eq!(code(cluster.start_add_node("NODE1", 1.0)), "KV-E134");
     while cluster.inspect().nodes()[1].state == NodeState::Up {
@@ -247,6 +259,7 @@ fn merging_keeps_up_with_overwrites() {
 fn stats_add_up() {
     let mut cluster = cluster_of(4, ClusterConfig::default());
     fill(&mut cluster, 200);
+
     let stats = cluster.inspect().stats();
     assert_eq!((stats.keys, stats.copies), (200, 600));
     assert_eq!(stats.nodes.iter().map(|node| node.primaries).sum::<u64>(), 200);
@@ -260,11 +273,13 @@ fn stats_add_up() {
     assert!(stats.cv < 0.5);
     assert!(stats.max_over_mean < 2.0);
     assert_eq!((stats.operations.issued, stats.operations.ok), (200, 200));
+
     let by_node: usize = ["node1", "node2", "node3", "node4"]
         .map(|node| cluster.inspect().keys(Some(node)).unwrap().len())
         .iter()
         .sum();
     assert_eq!(by_node, 600);
+
     let placed = cluster.locate(b"key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
     assert!(
@@ -274,11 +289,13 @@ fn stats_add_up() {
             .unwrap()
             .contains(&b"key7".to_vec()))
     );
+
     let tokens: Vec<u64> = cluster.ring_report().tokens.iter().map(|token| token.token).collect();
     assert_eq!(
         placed.token,
         *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0])
     );
+
     cluster.kill("node1").unwrap();
     let stats = cluster.inspect().stats();
     assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, NodeState::Down));
@@ -296,11 +313,14 @@ fn events_trace_an_operation() {
         .iter()
         .map(|event| event.kind)
         .collect();
+
     for kind in ["start", "send", "deliver", "local", "commit", "answer", "stage", "change"] {
         assert!(kinds.contains(&kind), "{kind} in {kinds:?}");
     }
+
     let last = cluster.inspect().last_events(1, None, Some("answer")).unwrap();
     assert_eq!(last[0].detail, "ok apple #0");
+
     let here = cluster.inspect().last_events(5, Some("node2"), None).unwrap();
     assert!(!here.is_empty());
     assert!(here.iter().all(|event| event.node.as_deref() == Some("node2")));
@@ -325,6 +345,7 @@ fn operations_in_flight_are_bounded() {
 fn concurrent_puts_use_group_commit() {
     let mut cluster = cluster_of(1, small(1));
     cluster.advance(Duration::SECOND);
+
     // Agents write their promises down: those commits are for no reply.
     let commits = |cluster: &Cluster| {
         let commits = cluster.inspect().last_events(usize::MAX, None, Some("commit")).unwrap();
@@ -335,6 +356,7 @@ fn concurrent_puts_use_group_commit() {
         cluster.start_put(format!("{key}").as_bytes(), b"v", &PLAIN).unwrap();
     }
     cluster.advance(Duration::from_secs(3));
+
     let commits = commits(&cluster) - before;
     assert!(commits <= 2, "{commits} commits for 100 puts at one moment");
     assert_eq!(cluster.inspect().count(), 100);

@@ -341,6 +341,7 @@ fn join_needs_its_bytes_over_the_bandwidth() {
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
     let least = Duration::from_micros(moved * 50_000);
+
     assert!(moved > 500, "{moved}");
     assert!((least..least * 2).contains(&cluster.now().since(before)), "{moved}");
     assert_sound(&mut cluster);

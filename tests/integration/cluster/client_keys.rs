@@ -118,6 +118,7 @@ fn preload_waits_for_no_faulty_node() {
         assert!(preload_time(&mut cluster, on_keys(50, 0.5)) < Duration::from_millis(10));
         cluster.inspect().count()
     };
+
     assert_eq!(keys_after(|it| it.pause("node1").unwrap()), 50);
     assert_eq!(keys_after(|it| it.drop_messages(50.0)), 50);
     assert_eq!(keys_after(|it| it.slow("node1", 1_000.0).unwrap()), 50);
@@ -125,6 +126,7 @@ fn preload_waits_for_no_faulty_node() {
         keys_after(|it| it.partition(&[vec!["node1"], vec!["node2", "node3"]], false).unwrap()),
         50
     );
+
     let lose_quorum = |cluster: &mut Cluster| {
         cluster.kill("node1").unwrap();
         cluster.kill("node2").unwrap();

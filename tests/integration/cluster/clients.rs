@@ -24,6 +24,7 @@ fn ring_changes_fail_no_client_request() {
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.clients().take_report().is_none(), "the changes took less than half a second");
+
     cluster.advance(Duration::SECOND);
     let report = cluster.clients().take_report().unwrap();
     assert!(cluster.clients().take_report().is_none());
@@ -33,9 +34,11 @@ fn ring_changes_fail_no_client_request() {
     );
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     assert_eq!((put.failed, put.indeterminate, get.failed, get.indeterminate), (0, 0, 0, 0));
+
     // Each client has a request under way all the time, and one takes about a millisecond.
     assert!(put.ok > 10_000, "{report:?}");
     assert!(get.ok > 10_000, "{report:?}");
+
     let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.ok, counts.in_flight), (report.preloaded.unwrap() + put.ok + get.ok, 0));
     assert_sound(&mut cluster);
@@ -97,11 +100,13 @@ fn client_outcomes_are_counted() {
     cluster.advance(Duration::from_secs(2));
     let report = cluster.clients().take_report().unwrap();
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
+
     // What was on its way to a node found none, and was tried again until the time was over.
     assert!((1..10).contains(&put.indeterminate), "{report:?}");
     assert!(put.failed > 100, "{report:?}");
     assert!(put.ok > 300, "{report:?}");
     assert_eq!(get.ok, 0);
+
     let counts = cluster.inspect().stats().operations;
     assert_eq!(
         (counts.ok, counts.failed, counts.indeterminate),
@@ -168,6 +173,7 @@ fn latency_at_one_includes_client_round_trip() {
     };
     cluster.start_clients(options).unwrap();
     cluster.advance(Duration::from_secs(6));
+
     let report = cluster.clients().take_report().unwrap();
     assert!(
         report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)),
@@ -193,10 +199,12 @@ fn pause_is_reported_as_stall() {
             .start_clients(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) })
             .unwrap();
         cluster.advance(Duration::from_millis(100));
+
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
         cluster.resume("node2").unwrap();
         cluster.advance(Duration::from_secs(5));
+
         let report = cluster.clients().take_report().unwrap();
         assert!(
             report.operations.iter().all(|kind| kind.p50 < Duration::from_millis(20)),
@@ -231,6 +239,7 @@ fn clients_and_metrics_agree() {
         &mut cluster,
         ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) },
     );
+
     let preloaded = [report.preloaded.unwrap(), 0];
     for ((client, coordinator), preloaded) in
         report.operations.iter().zip(cluster.inspect().metrics().operations).zip(preloaded)

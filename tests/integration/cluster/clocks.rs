@@ -121,6 +121,7 @@ fn ttl_survives_restart_with_earlier_clock() {
         cluster.restart(&label).unwrap();
     }
     assert!(value(&mut cluster, "before").is_some());
+
     cluster.advance(Duration::from_secs(21));
     assert_eq!(value(&mut cluster, "before"), None);
     assert!(

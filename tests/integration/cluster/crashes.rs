@@ -36,6 +36,7 @@ fn first_start_is_crash_atomic() {
     };
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     start(&whole).unwrap();
+
     let mut found = [0; 2];
     for step in 0..whole.steps() {
         for effect in [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole] {
@@ -61,6 +62,7 @@ fn first_start_is_crash_atomic() {
             }
         }
     }
+
     assert!(found[0] > 0, "found whole, begun anew: {found:?}");
     assert!(found[1] > 0, "found whole, begun anew: {found:?}");
 }
@@ -75,6 +77,7 @@ fn data_survives_clean_reopen() {
     cluster.advance(Duration::SECOND);
     let closed_at = cluster.now();
     assert_eq!(cluster.close().unwrap(), 3);
+
     let (mut cluster, opened) = reopen(&config, &disk);
     assert!(!opened.is_new);
     assert!(opened.notes.is_empty());
@@ -281,6 +284,7 @@ fn torn_tail_is_truncated_and_reported() {
     let (name, bytes) =
         disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
     disk.plant(&name, &bytes[..bytes.len() - 5]);
+
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.notes.len(), 1);
     assert!(
@@ -297,6 +301,7 @@ fn damaged_log_is_refused_or_restored() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 30);
+
     // What comes behind a sync says so: then the damage before it cannot be a crash.
     cluster.advance(Duration::SECOND);
     fill(&mut cluster, 30);
@@ -307,8 +312,10 @@ fn damaged_log_is_refused_or_restored() {
     bytes[middle] ^= 1;
     disk.plant(&name, &bytes);
     let before = disk.dump();
+
     assert_eq!(Cluster::open(config.clone(), on(&disk)).unwrap_err().code(), "KV-E101");
     assert_eq!(disk.dump(), before, "a refusal changes nothing");
+
     let prefix = ClusterConfig { recover_prefix: true, ..config };
     let (mut cluster, opened) = Cluster::open(prefix, on(&disk)).unwrap();
     assert!(
@@ -350,9 +357,11 @@ fn restart_detects_missing_log() {
         let mut cluster = cluster_on(3, ClusterConfig { recover_prefix, ..small(9) }, on(&disk));
         fill(&mut cluster, 30);
         cluster.kill("node3").unwrap();
+
         // The watcher would blame the nodes for a fault that it has not seen.
         cluster.watch(false);
         disk.remove_dir_all("node3").unwrap();
+
         match cluster.restart("node3") {
             Err(error) => {
                 assert_eq!((recover_prefix, error.code().name()), (false, "KV-E102"));
@@ -370,6 +379,7 @@ fn restart_detects_missing_log() {
                 assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 30);
             }
         }
+
         assert_filled(&mut cluster, 30);
         assert_sound(&mut cluster);
     }
@@ -398,6 +408,7 @@ fn restored_voter_votes_again() {
     let mut cluster =
         cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&MemoryDisk::new()));
     fill(&mut cluster, 30);
+
     for node in ["node2", "node1", "node3"] {
         cluster.rig().damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
@@ -410,6 +421,7 @@ fn restored_voter_votes_again() {
         assert_eq!(cluster.inspect().leader().lost_votes, [""; 0]);
         assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
     }
+
     assert_filled(&mut cluster, 30);
     assert_sound(&mut cluster);
 }
@@ -445,11 +457,14 @@ fn majority_vote_loss_requires_forced_removal() {
         cluster.restart(node).unwrap();
     }
     cluster.advance(Duration::from_secs(20));
+
     let error = run_line(&mut cluster, "addnode node4").unwrap_err();
     assert_eq!(error.code.unwrap(), "KV-E204");
+
     let text = error.to_string();
     assert!(text.contains("node1 and node2 cannot vote"), "{text}");
     assert!(text.contains("removenode node1 --force"), "{text}");
+
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
     }
@@ -468,6 +483,7 @@ fn single_node_elects_itself_after_vote_loss() {
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
         fill(&mut cluster, 30);
         cluster.advance(Duration::SECOND);
+
         cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
         if close {
             cluster.close().unwrap();
@@ -475,6 +491,7 @@ fn single_node_elects_itself_after_vote_loss() {
         } else {
             cluster.restart("node1").unwrap();
         }
+
         cluster.add_node("node2", 1.0).unwrap();
         cluster.add_node("node3", 1.0).unwrap();
         cluster.advance(Duration::from_secs(20));
@@ -507,6 +524,7 @@ fn last_node_regains_vote_after_restart() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     cluster.start_remove_node("node1", false).unwrap();
+
     // Any earlier, the removal would abort.
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         cluster.step();
@@ -517,6 +535,7 @@ fn last_node_regains_vote_after_restart() {
     let error = run_line(&mut cluster, "addnode node3").unwrap_err();
     assert_eq!(error.code.unwrap(), "KV-E204");
     assert!(error.to_string().contains("`kill node2; restart node2`"), "{error}");
+
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
@@ -537,19 +556,23 @@ fn directory_keeps_its_settings() {
         vnodes,
         new_uid: 7,
     };
+
     let config = ClusterConfig { replicas: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);
     cluster.session().sync_host().unwrap();
     let other = LockedDir::lock(&path).unwrap_err();
     assert_eq!(other.code(), "KV-E110");
+
     drop(cluster);
     assert_eq!(Cluster::open(small(1), backing(Some(3), None)).unwrap_err().code(), "KV-E140");
     assert_eq!(Cluster::open(small(1), backing(None, Some(9))).unwrap_err().code(), "KV-E140");
+
     let (mut cluster, opened) = Cluster::open(small(1), backing(None, None)).unwrap();
     assert!(!opened.is_new);
     assert_eq!((cluster.config().replicas, cluster.config().vnodes), (2, 8));
     assert_filled(&mut cluster, 20);
+
     cluster.remove_node("node1", false).unwrap();
     assert!(!path.join("node1").exists());
     assert_sound(&mut cluster);
@@ -559,17 +582,20 @@ fn directory_keeps_its_settings() {
 #[test]
 fn open_detects_missing_log() {
     let config = small(5);
+
     for gone in [&["node2"][..], &["node1", "node2", "node3"]] {
         let disk = MemoryDisk::new();
         let mut cluster = cluster_on(3, ClusterConfig { replicas: 1, ..config.clone() }, on(&disk));
         fill(&mut cluster, 20);
         cluster.close().unwrap();
+
         for name in gone
             .iter()
             .flat_map(|label| disk.list(label).unwrap().into_iter().map(move |name| (label, name)))
         {
             disk.remove(&format!("{}/{}", name.0, name.1)).unwrap();
         }
+
         let before = disk.dump();
         for _ in 0..2 {
             let error = Cluster::open(config.clone(), on(&disk)).unwrap_err();
@@ -587,14 +613,17 @@ fn data_on_full_disks_still_counts() {
     let backing = Backing::Disk(Arc::clone(&disk) as Arc<dyn Disk>);
     let mut cluster = cluster_on(3, small(6), backing);
     fill(&mut cluster, 20);
+
     // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
     assert!(cluster.put(b"new", b"1", &PLAIN).is_err());
+
     cluster.advance(Duration::SECOND);
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert!(cluster.inspect().count() >= 20);
     assert!(cluster.inspect().stats().copies >= 60);
+
     let report = cluster.check();
     assert!(report.violations.is_empty(), "{:?}", report.violations);
     assert!(
@@ -602,6 +631,7 @@ fn data_on_full_disks_still_counts() {
         "{:?}",
         report.notes
     );
+
     disk.set_room(None);
     for label in ["node1", "node2", "node3"] {
         cluster.kill(label).unwrap();
@@ -621,8 +651,10 @@ fn partial_clear_completes_on_reopen() {
     cluster.close().unwrap();
     let cleared = MemoryDisk::new();
     copy(&written, &cleared, |_| true);
+
     let (mut cluster, _) = reopen(&config, &cleared);
     assert_eq!(cluster.clear_data().unwrap(), 20);
+
     cluster.close().unwrap();
     for knowing in [&["node1/"][..], &["node3/"], &["node1/", "node2/"]] {
         let disk = MemoryDisk::new();
@@ -659,6 +691,7 @@ mod long {
         let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
         let mut cluster = cluster_on(4, config.clone(), on(&disk));
         cluster.start_remove_node("node2", false).unwrap();
+
         let (mut tried, mut before) = (0, disk.dump());
         while cluster.inspect().ring_change().is_some() {
             cluster.step();
@@ -670,6 +703,7 @@ mod long {
             if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
                 continue;
             }
+
             let whole = Arc::new(FaultyDisk::new(Arc::new(start.after_kill())));
             drop(Cluster::open(config.clone(), Backing::Disk(Arc::clone(&whole) as Arc<dyn Disk>)));
             for step in 0..whole.steps() {
@@ -682,6 +716,7 @@ mod long {
                 tried += 1;
             }
         }
+
         assert!(tried > 100, "{tried}");
     }
 }

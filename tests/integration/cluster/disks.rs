@@ -29,6 +29,7 @@ fn faulty() -> (Arc<FaultyDisk>, Cluster) {
 #[test]
 fn full_disk_is_read_only_until_restart() {
     let (disk, mut cluster) = faulty();
+
     // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
@@ -36,6 +37,7 @@ fn full_disk_is_read_only_until_restart() {
     let text = error.to_string();
     assert!(text.starts_with("KV-E120 "), "{text}");
     assert!(!text.contains("timed out"), "{text}");
+
     match error {
         Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());
@@ -47,13 +49,17 @@ fn full_disk_is_read_only_until_restart() {
         }
         error => panic!("{error}"),
     }
+
     cluster.advance(Duration::from_secs(3));
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
+
     let hint = hint_of(&mut cluster, "put new 1");
     assert!(hint.starts_with("free some space, then restart node"), "{hint}");
     assert_filled(&mut cluster, 10);
+
     disk.set_room(None);
     assert!(cluster.put(b"new", b"2", &PLAIN).is_err(), "a later success proves nothing");
+
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
         cluster.restart(node).unwrap();
@@ -92,10 +98,12 @@ fn broken_host_disk_is_reported_once() {
 fn failed_sync_stops_node() {
     let (disk, mut cluster) = faulty();
     disk.fail_syncs(SyncFault::Always);
+
     // The ring change syncs on every node.
     cluster.start_add_node("node4", 1.0).unwrap_err();
     assert_eq!(cluster.inspect().nodes().len(), 3, "a node whose log cannot be made is none");
     assert_eq!(cluster.session().sync_host().unwrap_err().code(), "KV-E121");
+
     disk.fail_syncs(SyncFault::None);
     let stopped: Vec<_> = cluster
         .inspect()
@@ -104,6 +112,7 @@ fn failed_sync_stops_node() {
         .filter(|node| node.state == NodeState::Stopped)
         .collect();
     assert!(!stopped.is_empty());
+
     for node in stopped {
         cluster.kill(&node.id).unwrap();
         cluster.restart(&node.id).unwrap();
@@ -154,11 +163,13 @@ fn undeletable_node_files_are_reported() {
     let stubborn = || Backing::Disk(Arc::new(Stubborn(disk.clone())));
     let mut cluster = cluster_on(3, small(1), stubborn());
     fill(&mut cluster, 10);
+
     let told = |notes: &[String]| {
         notes.iter().filter(|note| note.contains("node2 has left, but its files")).count()
     };
     let report = cluster.remove_node("node2", false).unwrap();
     assert_eq!(told(&report.notes), 1, "{:?}", report.notes);
+
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(small(1), stubborn()).unwrap();
     assert_eq!(
@@ -169,6 +180,7 @@ fn undeletable_node_files_are_reported() {
     );
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
+
     cluster.close().unwrap();
     let (_, opened) = Cluster::open(small(1), Backing::Disk(Arc::new(disk.clone()))).unwrap();
     assert_eq!(told(&opened.notes), 0);
@@ -249,11 +261,13 @@ fn full_disk_opens_read_only() {
     let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(filled.clone())));
     fill(&mut cluster, 10);
     cluster.close().unwrap();
+
     let mut only_read = 0;
     for room in (0..1_500).step_by(25) {
         let image = filled.after_kill();
         let (mut cluster, opened) = open_with_room(&image, room);
         assert_filled(&mut cluster, 10);
+
         if opened
             .notes
             .iter()
@@ -273,6 +287,7 @@ fn full_disk_opens_read_only() {
                 assert!(text.contains(" node3"), "{text}");
             }
         }
+
         cluster.advance(Duration::from_secs(20));
         let members = cluster.members_report(None).unwrap().members;
         assert!(
@@ -280,12 +295,15 @@ fn full_disk_opens_read_only() {
             "with room for {room} bytes: {members:?}"
         );
         assert_filled(&mut cluster, 10);
+
         // The watcher would blame the nodes for a fault that it has not seen.
         cluster.watch(false);
         assert_sound(&mut cluster);
+
         cluster.close().unwrap();
         assert_whole_with_room(&image, 10);
     }
+
     assert!((10..60).contains(&only_read), "{only_read}");
 }
 
@@ -301,6 +319,7 @@ fn full_disk_opens_during_ring_change() {
         (0..steps).for_each(|_| assert!(cluster.step()));
         let image = written.after_kill();
         drop(cluster);
+
         let (mut cluster, _) = open_with_room(&image, 0);
         for key in 0..10 {
             match cluster.get(format!("key{key}").as_bytes(), &PLAIN) {
@@ -310,6 +329,7 @@ fn full_disk_opens_during_ring_change() {
                 }
             }
         }
+
         cluster.close().unwrap();
         assert_whole_with_room(&image, 10);
     }
@@ -328,18 +348,21 @@ fn restore_drops_deleted_values() {
             cluster.repair().unwrap();
             cluster.advance(Duration::SECOND);
         };
+
         for key in ["apple", "pear", "plum"] {
             cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
         }
         delete_and_purge(&mut cluster, b"pear");
         cluster.rig().back_up("node2").unwrap();
         delete_and_purge(&mut cluster, b"apple");
+
         cluster.rig().damage_disk("node2", DiskCorruption::Backup).unwrap();
         cluster.restart("node2").unwrap();
         cluster.advance(Duration::SECOND);
         for donor in cluster.members().iter().filter(|node| *node != "node2") {
             cluster.remove_node(donor, false).unwrap();
         }
+
         assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None, "{nodes} nodes");
         assert_eq!(cluster.get(b"plum", &PLAIN).unwrap().value.as_deref(), Some(&b"ripe"[..]));
     }

@@ -79,12 +79,14 @@ fn new_owner_may_drop_overwritten_put() {
         (1..9).for_each(|key| {
             drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap())
         });
+
         cluster.rig().set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
         let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
         cluster.advance(Duration::from_millis(2));
         cluster.delete(b"dall0", &all).unwrap();
         cluster.repair().unwrap();
         cluster.put(b"dall0", b"new", &all).unwrap();
+
         // The put is sent again after 50 ms.
         cluster.advance_part(start + Duration::from_micros(40_000 + 500 * moment));
         cluster.start_add_node("node3", 1.0).unwrap();
@@ -92,9 +94,11 @@ fn new_owner_may_drop_overwritten_put() {
             .rig()
             .set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500))))
             .unwrap();
+
         cluster.advance(Duration::SECOND);
         assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
         assert_eq!(cluster.check().violations, []);
+
         let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
         [1, 2].into_iter().for_each(|other| cluster.kill(&node(other)).unwrap());
         assert_eq!(
@@ -182,6 +186,7 @@ fn backup_may_hold_a_deleted_value() {
             Nemesis(BackUp(node(nodes))),
         ];
         steps.push(Nemesis(NemesisOp::Trap(at_first_ack(3, TrapEffect::Lose))));
+
         let delete = PlanRequest {
             key: "dall0".to_owned(),
             level: Level::Quorum,
@@ -297,8 +302,10 @@ fn healing_waits_for_slow_trap() {
         request("all0", PlanOp::Put(1, None)),
         Advance(Duration::from_millis(10)),
     ];
+
     let outcome = play_clean(1, recovering(), steps);
     assert!(outcome.probes.contains_key(&Probe::CrashBeforeSync));
+
     let [(healed, _), (next, _), ..] = outcome.healing[..] else { panic!("{:?}", outcome.healing) };
     assert!(next.since(healed) > Duration::from_secs(2), "{:?}", outcome.healing);
 }

@@ -37,23 +37,28 @@ fn replica_and_stranger(cluster: &Cluster, key: &[u8]) -> (String, String) {
 fn only_majority_side_serves_quorum() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
+
     let report = cluster
         .inject(Fault::Partition { sides: sides("node1 | node2 node3"), is_one_way: false })
         .unwrap();
     assert!(report.is_on);
     assert!(report.bystanders.is_empty());
+
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
     assert!(refused.contains("(node2 and node3 are unreachable from node1)"), "{refused}");
+
     let stale = cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
+
     let healed = cluster.heal_faults(HealScope::Network);
     assert_eq!(
         healed.ended.iter().map(ToString::to_string).collect::<Vec<_>>(),
         ["partition node1 | node2,node3"]
     );
     assert!(cluster.inspect().faults().is_empty());
+
     cluster.repair().unwrap();
     let reads = ["node1", "node2", "node3"]
         .map(|node| cluster.get(b"key1", &via(node, Level::One)).unwrap().value);
@@ -72,6 +77,7 @@ fn coordinator_fails_fast_without_quorum() {
     cluster.advance(gossip.detection_bound(3));
     let (now, sent) = (cluster.now(), cluster.inspect().metrics().messages.sent);
     let usual = via("node1", Level::Quorum);
+
     let refused = [
         text(cluster.put(b"key1", b"lost", &usual)),
         text(cluster.get(b"key1", &usual)),
@@ -84,12 +90,14 @@ fn coordinator_fails_fast_without_quorum() {
         );
         assert!(told.contains("(node2 and node3 are unreachable from node1)"), "{told}");
     }
+
     assert_eq!(
         (cluster.now(), cluster.inspect().metrics().messages.sent),
         (now, sent),
         "at once, and nothing sent"
     );
     assert_eq!(cluster.inspect().stats().operations.failed, 3);
+
     cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     cluster.heal(HealScope::Network);
@@ -98,8 +106,10 @@ fn coordinator_fails_fast_without_quorum() {
         told.contains("(node2 and node3 are marked as dead by node1)"),
         "it has not heard them again: {told}"
     );
+
     cluster.advance(gossip.healing_bound(3));
     assert_eq!(cluster.get(b"key1", &usual).unwrap().value.as_deref(), Some(&b"new"[..]));
+
     cluster.put(b"key1", b"newer", &usual).unwrap();
     assert_sound(&mut cluster);
 }
@@ -139,6 +149,7 @@ fn unlisted_node_reaches_both_sides() {
 fn one_way_partition_drops_one_direction() {
     let mut cluster = cluster_of(2, ClusterConfig { replicas: 2, ..small(1) });
     cluster.partition(&sides("node1 | node2"), true).unwrap();
+
     // The request is lost on its way there; the other way its answer is.
     assert!(cluster.put(b"apple", b"1", &via("node1", Level::All)).is_err());
     assert!(cluster.get(b"apple", &via("node2", Level::One)).unwrap().value.is_none());
@@ -147,6 +158,7 @@ fn one_way_partition_drops_one_direction() {
         cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(),
         Some(&b"2"[..])
     );
+
     let cuts = cluster.inspect().last_events(10_000, None, Some("cut")).unwrap();
     assert!(!cuts.is_empty(), "{cuts:?}");
     assert!(cuts.iter().all(|event| event.node.as_deref() == Some("node2")), "{cuts:?}");
@@ -183,6 +195,7 @@ fn faults_reject_invalid_nodes() {
         assert_eq!(error.unwrap_err().code(), "KV-E133");
     }
     assert_eq!(cluster.set_disk("x", None).unwrap_err().code(), "KV-E133");
+
     cluster.kill("node2").unwrap();
     for error in [
         cluster.pause("node2"),
@@ -200,18 +213,22 @@ fn requests_tolerate_drops_and_duplicates() {
     let mut cluster = cluster_of(3, small(1));
     cluster.drop_messages(20.0);
     cluster.inject(Fault::Duplicate { percent: 20.0 }).unwrap();
+
     for key in 0..100 {
         let key = format!("key{key}");
         cluster.put(key.as_bytes(), b"1", &at(Level::All)).unwrap();
         assert_eq!(cluster.get(key.as_bytes(), &at(Level::All)).unwrap().acks.len(), 3);
     }
+
     let counts = cluster.inspect().metrics().messages;
     assert!(counts.dropped > 100, "{counts:?}");
     assert!(counts.duplicated > 100, "{counts:?}");
+
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert_sound(&mut cluster);
     assert_eq!(cluster.heal_faults(HealScope::Network).ended.len(), 2);
+
     // Until all have heard that node1 is out some still gossip to it.
     cluster.advance(Duration::from_secs(5));
     let dropped = cluster.inspect().metrics().messages.dropped;
@@ -228,18 +245,23 @@ fn latency_faults_apply_until_healed() {
     };
     cluster.inject(Fault::Latency(Latency::parse("const:5").unwrap())).unwrap();
     assert!((10_000..11_000).contains(&took(&mut cluster)));
+
     cluster.heal(HealScope::Network);
     assert!(took(&mut cluster) < 5_000);
+
     cluster.slow("node2", 20.0).unwrap();
     assert!((12_000..60_000).contains(&took(&mut cluster)), "there and back takes 0.6 ms at least");
     assert!(
         cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000
     );
+
     cluster.heal(HealScope::Network);
     let slow = [Fault::Slow { node: "node2".to_owned(), factor: 20.0 }];
     assert_eq!(cluster.inspect().faults(), slow, "it is the node's");
+
     cluster.slow("node2", 1.0).unwrap();
     assert!(took(&mut cluster) < 5_000);
+
     cluster.set_disk("node2", Some(DiskFault::Slow)).unwrap();
     assert!((5_000..60_000).contains(&took(&mut cluster)));
     assert_eq!(cluster.heal_faults(HealScope::Disk).ended.len(), 1);
@@ -252,18 +274,21 @@ fn resumed_replica_processes_queued_messages() {
     cluster.pause("node3").unwrap();
     assert_eq!(cluster.pause("node3").unwrap_err().code(), "KV-E136");
     assert_eq!(text(cluster.restart("node3").map(|_| ())).get(..7), Some("KV-E136"));
+
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     let missing = text(cluster.put(b"apple", b"2", &via("node1", Level::All)));
     assert!(missing.contains("(node3 is paused)"), "{missing}");
     assert_eq!(cluster.inspect().nodes()[2].state, NodeState::Paused);
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
+
     let resumed = cluster.resume_node("node3").unwrap();
     assert!(
         resumed.waited > Some(10),
         "the second put was sent again and again: {:?}",
         resumed.waited
     );
+
     cluster.advance(Duration::from_millis(10));
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 1);
     assert_sound(&mut cluster);
@@ -275,11 +300,13 @@ fn requests_to_paused_coordinator_time_out() {
     let early = cluster.start_put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     cluster.pause("node1").unwrap();
     let asked = cluster.now();
+
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
     assert!(late.starts_with("KV-E202 "), "{late}");
     assert!(late.contains("(node1 was paused while coordinating the request)"), "{late}");
     assert_eq!(cluster.now().since(asked), Duration::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
+
     let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();
     cluster.resume("node1").unwrap();
     cluster.advance(Duration::SECOND);
@@ -310,6 +337,7 @@ fn kill_ends_pause() {
 fn paused_node_queue_is_bounded() {
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), ..small(1) });
     cluster.pause("node3").unwrap();
+
     // A coordinator limits its requests in flight, so it takes several rounds to fill the queue.
     for _ in 0..3 {
         for key in 0..3_000 {
@@ -319,6 +347,7 @@ fn paused_node_queue_is_bounded() {
         }
         cluster.advance(Duration::from_millis(20));
     }
+
     let started: Vec<_> = (0..3_000)
         .map(|key| {
             cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap()
@@ -327,6 +356,7 @@ fn paused_node_queue_is_bounded() {
     cluster.advance(Duration::from_millis(400));
     assert_sound(&mut cluster);
     assert_eq!(cluster.resume_node("node3").unwrap().waited, Some(10_000));
+
     cluster.advance(Duration::from_secs(5));
     for id in started {
         cluster.take_answer(id).unwrap().unwrap();
@@ -342,6 +372,7 @@ fn ring_change_waits_for_paused_nodes() {
     while cluster.inspect().ring_change().unwrap().0 != Some(Stage::ReadBoth) {
         assert!(cluster.step());
     }
+
     for node in ["node1", "node2", "node3"] {
         cluster.pause(node).unwrap();
     }
@@ -349,6 +380,7 @@ fn ring_change_waits_for_paused_nodes() {
     let blocked = text(cluster.repair());
     assert!(blocked.starts_with("KV-E301 "), "{blocked}");
     assert!(blocked.contains("because node1, node2 and node3 are paused"), "{blocked}");
+
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(10));
     assert!(cluster.inspect().ring_change().is_none());
@@ -364,8 +396,10 @@ fn write_supersedes_coordinators_version() {
     cluster.skew("node1", -200_000).unwrap();
     cluster.skew("node2", 350_000).unwrap();
     let report = cluster.put(b"a", b"1", &via("node2", Level::One)).unwrap();
+
     cluster.repair().unwrap();
     assert_eq!(cluster.inspect().keys(Some("node1")).unwrap().len(), 1, "550 ms ahead of it");
+
     cluster.advance(Duration::from_millis(100));
     let above = cluster.put(b"a", b"2", &via("node1", Level::Quorum)).unwrap();
     assert!(above.version > report.version, "{:?} after {:?}", above.version, report.version);
@@ -382,6 +416,7 @@ fn write_lost_to_skew_is_counted() {
     let (replica, stranger) = replica_and_stranger(&cluster, b"apple");
     cluster.skew(&replica, 400_000).unwrap();
     cluster.put(b"apple", b"first", &via(&replica, Level::All)).unwrap();
+
     let hidden = cluster.put(b"apple", b"second", &via(&stranger, Level::Quorum)).unwrap();
     assert!(hidden.newer.is_some());
     assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
@@ -390,6 +425,7 @@ fn write_lost_to_skew_is_counted() {
         Some(&b"first"[..])
     );
     assert_eq!(cluster.check().anomalies.lost_writes, 1);
+
     cluster.heal(HealScope::All);
     cluster.put(b"apple", b"third", &via(&replica, Level::All)).unwrap();
     assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
@@ -404,6 +440,7 @@ fn disk_faults_need_heal_and_restart() {
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
     assert!(refused.contains("node1 is out of disk space"), "{refused}");
     assert!(refused.contains("node2 had a disk failure"), "{refused}");
+
     let states = |cluster: &Cluster| {
         cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>()
     };
@@ -413,11 +450,13 @@ fn disk_faults_need_heal_and_restart() {
         1
     );
     assert_eq!(cluster.heal_faults(HealScope::All).notes.len(), 2, "both logs stay as they are");
+
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
         cluster.restart(node).unwrap();
     }
     cluster.put(b"apple", b"2", &at(Level::All)).unwrap();
+
     // A sync that failed and was mended counts again.
     for node in ["node1", "node2", "node3"] {
         cluster.power_loss(node).unwrap();
@@ -448,16 +487,19 @@ fn newest_write_wins_and_conflict_is_reported() {
     cluster.partition(&sides, false).unwrap();
     cluster.put(b"apple", b"left", &via("node1", Level::One)).unwrap();
     cluster.put(b"apple", b"right", &via("node2", Level::One)).unwrap();
+
     let conflicts = cluster.inspect().metrics().conflicts;
     let [conflict] = &conflicts[..] else { panic!("{conflicts:?}") };
     assert_eq!([&conflict.loser.through, &conflict.winner.through], ["node1", "node2"]);
     assert_eq!(conflict.loser.value.as_deref(), Some(&b"left"[..]));
+
     cluster.heal(HealScope::All);
     cluster.repair().unwrap();
     assert_eq!(
         cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"right"[..])
     );
+
     // By now every replica has what any of them overwrites.
     for (number, node) in ["node1", "node2", "node3"].into_iter().enumerate() {
         cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();

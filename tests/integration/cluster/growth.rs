@@ -40,18 +40,21 @@ fn scaling_up_and_down_stays_available() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let mut clients = TestClients::new(seed, 8, 40, &ALL, too_few);
         clients.run_answers(&mut cluster, 20);
+
         for label in ["a", "b", "c", "d"] {
             cluster.start_add_node(label, 1.0).unwrap();
             change(&mut cluster, &mut clients);
             assert_sound(&mut cluster);
             clients.run_answers(&mut cluster, 200);
         }
+
         for label in ["a", "c", "b"] {
             cluster.start_remove_node(label, false).unwrap();
             change(&mut cluster, &mut clients);
             assert_sound(&mut cluster);
             clients.run_answers(&mut cluster, 200);
         }
+
         clients.finish(&mut cluster);
         assert_sound(&mut cluster);
         clients.judge();

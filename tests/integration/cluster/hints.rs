@@ -97,14 +97,17 @@ fn hints_for_removed_node_are_redirected() {
     for key in 0..40 {
         cluster.put(format!("key{key}").as_bytes(), b"new", &RequestOptions::default()).unwrap();
     }
+
     let kept = hints(&cluster).pending;
     assert!(kept > 10, "{kept}");
+
     cluster.remove_node("node2", true).unwrap();
     cluster.advance(Duration::from_secs(3));
     let counts = hints(&cluster);
     assert_eq!((counts.ended(HintOutcome::Redirected), counts.pending), (kept, 0), "{counts:?}");
     assert_eq!(counts.ended(HintOutcome::Delivered), 3 * kept);
     assert_holds(&mut cluster);
+
     // A node that goes of its own will takes its accounts along, not out of the sum.
     cluster.remove_node("node1", false).unwrap();
     assert_eq!(hints(&cluster), counts);
@@ -146,6 +149,7 @@ fn hints_are_delivered_after_partition_heals() {
         let _ = cluster.put(format!("right{key}").as_bytes(), b"new", &one("node4"));
     }
     assert!(hints(&cluster).pending > 30);
+
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(NOTICED);
     let counts = hints(&cluster);

@@ -20,11 +20,14 @@ fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
     let (hash, now) = (cluster.inspect().event_hash(), cluster.now());
+
     let joining = cluster.inspect().plan_add_node("node5", 2.0, None).unwrap();
     assert_eq!((cluster.inspect().event_hash(), cluster.now()), (hash, now));
+
     let added = cluster.add_node("node5", 2.0).unwrap();
     let leaving = cluster.inspect().plan_remove_nodes(&["node2"]).unwrap();
     let removed = cluster.remove_node("node2", false).unwrap();
+
     for (plan, done) in [(&joining, &added), (&leaving, &removed)] {
         let planned = &plan.change;
         assert_eq!(planned.nodes, done.nodes);
@@ -44,6 +47,7 @@ fn plan_predicts_change_without_side_effects() {
         };
         assert_eq!(pairs(planned), pairs(done));
     }
+
     assert!(joining.joins);
     assert!(!leaving.joins);
     let stats = cluster.inspect().stats();
@@ -64,6 +68,7 @@ fn planned_transfers_match_actual_join() {
             cluster.put(format!("key{key}").as_bytes(), value.as_bytes(), &at(Level::All)).unwrap();
         }
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
+
         let plan = cluster.inspect().plan_add_node("joiner", weight, None).unwrap();
         let added = cluster.add_node("joiner", weight).unwrap();
         let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
@@ -74,6 +79,7 @@ fn planned_transfers_match_actual_join() {
             "seed {seed}"
         );
         assert_eq!(plan.bytes(), added.pairs.iter().map(|pair| pair.bytes).sum::<u64>());
+
         let receiver = plan.busiest_receiver().unwrap();
         assert_eq!(
             (&*receiver.id, receiver.keys, receiver.bytes),
@@ -82,6 +88,7 @@ fn planned_transfers_match_actual_join() {
         let sender = plan.busiest_sender().unwrap();
         let most = added.pairs.iter().max_by_key(|pair| pair.bytes).unwrap();
         assert_eq!((&*sender.id, sender.bytes), (&*most.from, most.bytes));
+
         let stats = cluster.inspect().stats();
         assert!((plan.balance_after.1 - stats.max_over_mean).abs() < 1e-9, "seed {seed}");
     }
@@ -92,6 +99,7 @@ fn ring_change_reports_progress() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 100);
     assert!(cluster.inspect().change_under_way().is_none());
+
     cluster.start_add_node("node4", 1.0).unwrap();
     let mut seen = Vec::new();
     while let Some(change) = cluster.inspect().change_under_way() {
@@ -101,6 +109,7 @@ fn ring_change_reports_progress() {
         }
         assert!(cluster.step());
     }
+
     assert!(
         seen.iter().any(|(stage, percent)| *stage == Some(Stage::Copying) && *percent < 100),
         "{seen:?}"
@@ -112,6 +121,7 @@ fn ring_change_reports_progress() {
 fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
+
     let plan = cluster.inspect().plan_add_node("node0", 1.0, None).unwrap();
     let told: Vec<(&str, &str)> =
         plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
@@ -119,12 +129,14 @@ fn plan_lists_shares_before_and_after() {
         told,
         [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]
     );
+
     for share in [|member: &PlannedMember| member.ring, |member: &PlannedMember| member.pending] {
         let all: f64 = plan.members.iter().map(share).sum();
         assert!((all - 1.0).abs() < 1e-9, "{all}");
     }
     assert!(plan.members[0].ring == 0.0);
     assert!(plan.members[0].pending > 0.0);
+
     let plan = cluster.inspect().plan_remove_nodes(&["node3"]).unwrap();
     assert_eq!((plan.members[2].status.name(), plan.members[2].pending), ("leaving", 0.0));
 }
@@ -146,12 +158,14 @@ fn plan_rejects_invalid_changes() {
 fn ownership_sums_to_replica_count() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, 20);
+
     let status = cluster.status_reports().unwrap();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
     assert!(
         status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0)
     );
+
     let ring = cluster.ring_report();
     let (primary, effective) = ring
         .owners
@@ -164,9 +178,11 @@ fn ownership_sums_to_replica_count() {
         ring.owners.iter().map(|owner| usize::from(owner.tokens)).sum::<usize>()
     );
     assert!(ring.tokens.is_sorted_by_key(|token| token.token));
+
     let placement = cluster.locate(b"key1").unwrap();
     let token = ring.tokens.iter().find(|token| token.token == placement.token).unwrap();
     assert_eq!(token.replicas, placement.replicas);
+
     cluster.kill("node3").unwrap();
     let status = cluster.status_reports().unwrap();
     assert!(status[2].node.state == NodeState::Down);
@@ -180,12 +196,14 @@ fn metrics_count_outcomes_per_operation() {
     for number in 0..20 {
         cluster.get(format!("key{number}").as_bytes(), &PLAIN).unwrap();
     }
+
     let took = Duration::from(cluster.delete(b"key1", &PLAIN).unwrap().took);
     cluster.kill("node2").unwrap();
     let _ = cluster.get(b"key2", &at(Level::All)).unwrap_err();
     for node in ["node1", "node3"] {
         cluster.kill(node).unwrap();
     }
+
     cluster.put(b"key3", b"x", &PLAIN).unwrap_err();
     let metrics = cluster.inspect().metrics();
     let told: Vec<_> = metrics
@@ -194,16 +212,19 @@ fn metrics_count_outcomes_per_operation() {
         .map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate))
         .collect();
     assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 1, 0), ("del", 1, 0, 0)]);
+
     let counts = cluster.inspect().stats().operations;
     let sum: u64 =
         told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));
+
     for kind in &metrics.operations {
         assert!(Duration::ZERO < kind.p50, "{kind:?}");
         assert!(kind.p50 <= kind.p95, "{kind:?}");
         assert!(kind.p95 <= kind.p99, "{kind:?}");
         assert!(kind.p99 <= kind.max, "{kind:?}");
     }
+
     // Three digits of it are kept.
     let deleted = metrics.operations[2];
     assert!(
@@ -211,6 +232,7 @@ fn metrics_count_outcomes_per_operation() {
         "{deleted:?} {took:?}"
     );
     assert!(deleted.max >= took, "{deleted:?} {took:?}");
+
     let messages = metrics.messages;
     assert_eq!(messages.sent, messages.delivered + messages.dropped + messages.in_flight);
 }
@@ -226,10 +248,12 @@ fn coordinator_metrics_sum_to_totals() {
         cluster.kill(node).unwrap();
     }
     cluster.get(b"a", &PLAIN).unwrap_err();
+
     let metrics = cluster.inspect().metrics();
     let nodes: Vec<_> =
         metrics.nodes.iter().map(|node| (node.id.as_deref(), node.operations.len())).collect();
     assert_eq!(nodes, [(None, 1), (Some("node2"), 1), (Some("node3"), 1)], "only what there was");
+
     let [nobody, puts, gets] = [0, 1, 2].map(|node| metrics.nodes[node].operations[0]);
     assert_eq!(
         (nobody.kind.name(), nobody.ok, nobody.failed),
@@ -237,6 +261,7 @@ fn coordinator_metrics_sum_to_totals() {
         "no node could take it"
     );
     assert_eq!((puts.kind.name(), puts.ok, gets.kind.name(), gets.ok), ("put", 2, "get", 1));
+
     let [all_puts, all_gets, deletes] = metrics.operations[..] else { panic!("{metrics:?}") };
     assert_eq!(
         (all_puts.ok, all_puts.mean, all_puts.p99, all_puts.max),
@@ -259,12 +284,14 @@ fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
 fn explain_traces_every_message() {
     let mut cluster = cluster_of(3, small(1));
     let story = explain(&mut cluster, "explain put apple 1");
+
     let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
     assert_eq!(story.coordinator, *report.replicas[0]);
     assert_eq!(
         (story.took, story.placement.replicas.join(" ")),
         (report.took.into(), report.replicas.join(" "))
     );
+
     let asked: Vec<&str> = story
         .messages
         .iter()
@@ -273,6 +300,7 @@ fn explain_traces_every_message() {
         .collect();
     let (mut asked, mut replicas) =
         (asked, report.replicas.iter().map(|node| &**node).collect::<Vec<_>>());
+
     asked.sort_unstable();
     replicas.sort_unstable();
     assert_eq!(asked, replicas, "every replica is asked, the coordinator's own too");
@@ -283,6 +311,7 @@ fn explain_traces_every_message() {
             .filter(|message| message.kind == MessageKind::Put)
             .all(|put| put.version == Some(report.version))
     );
+
     let answered = |message: &&kvsim_sim::api::TracedMessage| {
         message.kind == MessageKind::Stored
             && matches!(
@@ -290,6 +319,7 @@ fn explain_traces_every_message() {
                 MessageEnd::Arrived(at) if at <= story.started + story.took
             )
     };
+
     assert_eq!(story.messages.iter().filter(answered).count(), report.acks.len());
     assert!(TracedMessage::in_order(&story.messages).is_sorted_by_key(|(at, _)| *at));
 }
@@ -301,6 +331,7 @@ fn explain_shows_undelivered_messages() {
     cluster.advance(Duration::SECOND);
     let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
+
     let story = explain(&mut cluster, "explain get apple");
     assert!(
         matches!(&story.answer, Ok(OpReport::Read(report)) if report.value.as_deref() == Some(b"1"))
@@ -313,6 +344,7 @@ fn explain_shows_undelivered_messages() {
             .all(|message| !matches!(message.end, MessageEnd::Arrived(_)))
     );
     assert!(story.messages.iter().any(|message| message.to == dead));
+
     let story = explain(&mut cluster, "explain get apple --consistency all");
     assert_eq!(story.answer.as_ref().unwrap_err().code(), "KV-E202");
     assert!(story.messages.iter().any(|message| matches!(message.end, MessageEnd::Lost(_))));
@@ -327,6 +359,7 @@ fn stats_name_uncounted_down_nodes() {
         (cluster.inspect().stats().copies, cluster.inspect().stats().notes),
         (30, Vec::<String>::new())
     );
+
     cluster.kill("node2").unwrap();
     assert_eq!(cluster.inspect().stats().notes, ["node2 is down, so its copies are not counted"]);
     assert!(cluster.inspect().stats().copies < 30);
@@ -334,6 +367,7 @@ fn stats_name_uncounted_down_nodes() {
         cluster.check().notes[0],
         "node2 is down, so data that only it holds is not checked"
     );
+
     cluster.kill("node4").unwrap();
     assert_eq!(
         cluster.inspect().stats().notes,

@@ -21,18 +21,22 @@ fn interrupted_ring_change_continues() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     let flag = stopped(&mut cluster);
+
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert!(matches!(error, Error::ChangeUnfinished { .. }), "{error}");
     assert_eq!(error.code(), "KV-E301");
     assert!(cluster.inspect().ring_change().is_some());
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E301");
+
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::SECOND);
     assert!(cluster.inspect().ring_change().is_none(), "it has ended while time moved");
     assert_eq!(cluster.members(), ["node1", "node2", "node3", "node4"]);
+
     flag.store(true, Ordering::Relaxed);
     assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
+
     // The next change has its own report, not that of the one before.
     cluster.advance(Duration::SECOND);
     assert_eq!(cluster.add_node("node5", 1.0).unwrap().nodes, ["node5"]);

@@ -296,6 +296,7 @@ fn removing_leader_triggers_election() {
                 .ring_change()
                 .is_none())
         );
+
         scene.cluster.session().take_ring_change().unwrap().1.unwrap();
         assert!(
             scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader),
@@ -307,6 +308,7 @@ fn removing_leader_triggers_election() {
             "{:?}",
             scene.clients.answers
         );
+
         scene.cluster.add_node("last", 1.0).unwrap();
     }
 }
@@ -324,9 +326,11 @@ fn join_survives_two_leader_failures() {
             if !scene.step(events) {
                 continue;
             }
+
             scene.strike(Blow::Kill);
             let before = scene.term;
             assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before), "{case}");
+
             let is_under_way = scene.step(events / 2);
             scene.strike(Blow::Kill);
             let before = scene.term;
@@ -335,18 +339,21 @@ fn join_survives_two_leader_failures() {
                 "{case}: a third leader"
             );
             assert!(!scene.blown.contains(&scene.leader), "{case}");
+
             // With two of three replicas down a change may need one of them back.
             if is_under_way {
                 scene.run(Duration::from_secs(10), |scene| {
                     scene.cluster.inspect().ring_change().is_none()
                 });
             }
+
             scene.mend();
             let ended = scene.run(Duration::from_secs(60), |scene| {
                 scene.cluster.inspect().ring_change().is_none()
             });
             assert!(ended, "{case}: {:?}", scene.cluster.inspect().ring_change());
             let ended = scene.cluster.session().take_ring_change().unwrap().1.map(drop);
+
             // Whose replicas were two of them failed, and may.
             scene.clients.finish(&mut scene.cluster);
             let both = |told: &String| !told.starts_with("KV-E202") && !told.starts_with("KV-E201");
@@ -366,16 +373,19 @@ fn forced_removal_recovers_lost_majority() {
         dead.extend(
             (1..=5).map(|n| format!("node{n}")).filter(|node| *node != scene.leader).take(2),
         );
+
         dead.iter().for_each(|node| scene.cluster.kill(node).unwrap());
         assert!(
             !scene.run(ELECTION_BOUND * 2, |scene| !dead.contains(&scene.leader)),
             "a minority elects nobody"
         );
         assert_eq!(scene.cluster.add_node("new", 1.0).unwrap_err().code(), "KV-E204");
+
         scene.clients.surprises.clear();
         scene.cluster.remove_nodes(&dead, true).unwrap();
         scene.look();
         assert!(!dead.contains(&scene.leader), "seed {seed}");
+
         scene.cluster.add_node("new", 1.0).unwrap();
         scene.cluster.put(b"k", b"v", &super::at(Level::All)).unwrap();
         assert_sound(&mut scene.cluster);
@@ -391,11 +401,13 @@ fn dead_cluster_goes_idle_during_change() {
     for _ in 0..40 {
         assert!(cluster.step());
     }
+
     for node in cluster.members() {
         cluster.kill(&node).unwrap();
     }
     while cluster.step() {}
     assert!(cluster.now() < Time(60_000_000), "{:?}", cluster.now());
+
     for node in ["node1", "node2", "node3"] {
         cluster.restart(node).unwrap();
     }
@@ -479,16 +491,19 @@ fn kill_at_fires_once_unless_healed() {
         cluster.inject(kill_at("nobody", KillStage::Settled, false)).unwrap_err().code(),
         "KV-E133"
     );
+
     cluster.inject(kill_at("node2", KillStage::Settled, false)).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
+
     cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
     assert_eq!(
         cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap_err().code(),
         "KV-E136"
     );
+
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up), "once");
@@ -504,6 +519,7 @@ fn refounded_cluster_resumes_changes() {
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::from_secs(2));
     }
+
     cluster.remove_node("node1", false).unwrap();
     cluster.advance(Duration::from_secs(2));
     cluster.add_node("node2", 1.0).unwrap();

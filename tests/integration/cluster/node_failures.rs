@@ -19,9 +19,11 @@ fn quorum_tolerates_only_one_failure() {
     fill(&mut cluster, 10);
     cluster.kill("node1").unwrap();
     assert_filled(&mut cluster, 10);
+
     cluster.put(b"new", b"1", &PLAIN).unwrap();
     cluster.kill("node3").unwrap();
     let started = cluster.now();
+
     match cluster.put(b"new", b"2", &PLAIN).unwrap_err() {
         Error::WriteTimeout { needed, acks, mut missing, .. } => {
             missing.sort_by(|one, other| one.0.cmp(&other.0));
@@ -33,6 +35,7 @@ fn quorum_tolerates_only_one_failure() {
         }
         error => panic!("{error}"),
     }
+
     assert_eq!(
         cluster.now().since(started),
         Duration::SECOND,
@@ -40,19 +43,23 @@ fn quorum_tolerates_only_one_failure() {
     );
     assert!(matches!(cluster.get(b"new", &PLAIN), Err(Error::ReadTimeout { needed: 2, .. })));
     assert_eq!(cluster.get(b"new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
+
     cluster.kill("node2").unwrap();
     match cluster.put(b"new", b"3", &PLAIN).unwrap_err() {
         Error::NoQuorum { needed: 2, reachable: 0, missing, .. } => assert_eq!(missing.len(), 3),
         error => panic!("{error}"),
     }
     assert_eq!(cluster.kill("node2").unwrap_err().code(), "KV-E136");
+
     for node in ["node1", "node2", "node3"] {
         cluster.restart(node).unwrap();
     }
+
     // The write that was indeterminate had reached node2.
     assert_eq!(cluster.get(b"new", &PLAIN).unwrap().value, Some((*b"2").into()));
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
+
     let counts = cluster.inspect().stats().operations;
     assert_eq!((counts.failed, counts.indeterminate, counts.in_flight), (2, 1, 0));
 }
@@ -63,17 +70,20 @@ fn restarted_node_recovers_and_catches_up() {
     fill(&mut cluster, 10);
     cluster.kill("node2").unwrap();
     cluster.put(b"key1", b"newer", &PLAIN).unwrap();
+
     // Until its deadline the coordinator sends it again.
     cluster.advance(Duration::SECOND);
     let report = cluster.restart("node2").unwrap();
     assert!(report.records >= 10, "{report:?}");
     assert!(report.notes.is_empty(), "{report:?}");
+
     let via = RequestOptions {
         via: Some("node2".to_owned()),
         level: Some(Level::Quorum),
         ..RequestOptions::default()
     };
     assert_eq!(cluster.get(b"key1", &via).unwrap().value, Some((*b"newer").into()));
+
     cluster.advance(Duration::from_secs(3));
     cluster.kill("node1").unwrap();
     cluster.kill("node3").unwrap();
@@ -129,10 +139,12 @@ fn requests_to_dead_coordinator_time_out() {
     let (put, get) =
         (cluster.start_put(b"k", b"v", &via).unwrap(), cluster.start_get(b"key0", &via).unwrap());
     let delete = cluster.start_delete(b"key0", &via).unwrap();
+
     cluster.step();
     cluster.kill("node1").unwrap();
     cluster.advance(Duration::from_millis(999));
     assert!(cluster.take_answer(put).is_none());
+
     cluster.advance(Duration::from_millis(1));
     assert!(matches!(cluster.take_answer(put), Some(Err(Error::WriteTimeout { .. }))));
     assert!(matches!(cluster.take_answer(get), Some(Err(Error::ReadTimeout { .. }))));
@@ -165,6 +177,7 @@ fn random_kills_lose_no_acknowledged_write() {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
         let mut clients = TestClients::new(seed, 6, 12, &[Level::Quorum], timeouts);
+
         for _ in 0..6 {
             let victim = format!("node{}", 1 + rng.below(4));
             clients.run_answers(&mut cluster, 1 + rng.below(40));
@@ -175,6 +188,7 @@ fn random_kills_lose_no_acknowledged_write() {
             clients.run_answers(&mut cluster, 1 + rng.below(60));
             cluster.restart(&victim).unwrap();
         }
+
         clients.finish(&mut cluster);
         clients.judge();
         assert_sound(&mut cluster);
@@ -254,11 +268,13 @@ fn node_keeps_data_until_receivers_return() {
     assert_eq!(report.notes.len(), 1, "{report:?}");
     assert_sound(&mut cluster);
     assert_eq!(report.notes[0], "node1 is serving, but no leader has heard from it yet");
+
     cluster.restart("node2").unwrap();
     cluster.restart("node4").unwrap();
     assert_eq!(cluster.restart("node3").unwrap().notes, Vec::<String>::new());
     assert_sound(&mut cluster);
     assert_eq!(cluster.check().notes, Vec::<String>::new());
+
     // The coordinators have yet to hear that node3 is back.
     cluster.advance(Duration::SECOND);
     for key in 0..20 {
@@ -275,15 +291,18 @@ fn rejected_removal_keeps_pending_handoff_data() {
     let mut cluster = only_node1_has_the_keys();
     let holds = |cluster: &Cluster| cluster.inspect().keys(Some("node1")).unwrap().len();
     assert_eq!(cluster.restart("node1").unwrap().notes.len(), 1);
+
     let report = cluster.restart("node3").unwrap();
     let keeps = |note: &String| note.starts_with("node1 still holds keys that it no longer owns");
     assert!(report.notes.iter().any(keeps), "one heir of three is no majority: {report:?}");
     assert_eq!(holds(&cluster), 20);
+
     let error = cluster.remove_node("node2", true).unwrap_err();
     assert!(matches!(&error, Error::ReceiverDown { label, .. } if label == "node4"), "{error}");
     assert_eq!(holds(&cluster), 20, "what nobody else has");
     assert_sound(&mut cluster);
     assert_eq!(cluster.restart("node4").unwrap().notes, Vec::<String>::new());
+
     // Both heirs that are left are up: the one that is gone can be given up.
     cluster.remove_node("node2", true).unwrap();
     for key in 0..20 {
@@ -300,12 +319,14 @@ fn removing_dead_node_requires_force() {
     fill(&mut cluster, 60);
     cluster.kill("node2").unwrap();
     assert_eq!(cluster.remove_node("node2", false).unwrap_err().code(), "KV-E136");
+
     let report = cluster.remove_node("node2", true).unwrap();
     assert_eq!((report.transferred, report.between_others), (report.minimum, Some(0)));
     assert!(report.notes.is_empty(), "every key had two more copies: {report:?}");
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E133");
     assert_filled(&mut cluster, 60);
     assert_sound(&mut cluster);
+
     // What is up is removed as without force.
     let report = cluster.remove_node("node3", true).unwrap();
     assert_eq!(
@@ -322,12 +343,14 @@ fn forced_removal_reports_lost_keys() {
     fill(&mut cluster, 30);
     let held = cluster.inspect().keys(Some("node2")).unwrap();
     assert!(!held.is_empty());
+
     cluster.kill("node2").unwrap();
     let report = cluster.remove_node("node2", true).unwrap();
     let lost = format!("the newest version of {} keys (", held.len());
     let tells = |note: &String| note.starts_with(&lost) && note.ends_with(") was lost with node2");
     assert!(report.notes.iter().any(tells), "{report:?}");
     assert_eq!(cluster.inspect().count(), 30 - held.len() as u64);
+
     // It was reported; it is not a violation that nobody knows of.
     assert_sound(&mut cluster);
     cluster.kill("node1").unwrap();
@@ -342,6 +365,7 @@ fn removal_aborts_if_leaver_dies() {
     let mut cluster = cluster_of(4, small(4));
     let others = ["node2", "node3", "node4"];
     others.iter().for_each(|node| cluster.kill(node).unwrap());
+
     // Acknowledged, at ONE: node1 alone has them.
     let mut keys = 0;
     for key in 0..60 {
@@ -350,6 +374,7 @@ fn removal_aborts_if_leaver_dies() {
         );
     }
     assert!(keys > 0);
+
     cluster.advance(Duration::SECOND);
     others.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     cluster.start_remove_node("node1", false).unwrap();
@@ -357,8 +382,10 @@ fn removal_aborts_if_leaver_dies() {
     while cluster.inspect().ring_change().is_some() {
         assert!(cluster.step());
     }
+
     let error = cluster.session().take_ring_change().unwrap().1.unwrap_err();
     assert!(matches!(&error, Error::ChangeAborted { label } if label == "node1"), "{error}");
+
     cluster.restart("node1").unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert_eq!(cluster.inspect().count(), keys);
@@ -371,6 +398,7 @@ fn join_aborts_without_replica_quorum() {
     fill(&mut cluster, 20);
     cluster.kill("node5").unwrap();
     cluster.kill("node6").unwrap();
+
     // Four of the five voters go on; some ranges have lost two of their three replicas.
     let error = cluster.add_node("node7", 1.0).unwrap_err();
     assert!(
@@ -378,10 +406,13 @@ fn join_aborts_without_replica_quorum() {
         "{error}"
     );
     assert_eq!(cluster.inspect().nodes().len(), 6);
+
     cluster.restart("node5").unwrap();
     assert_filled(&mut cluster, 20);
+
     cluster.restart("node6").unwrap();
     assert_sound(&mut cluster);
+
     cluster.add_node("node7", 1.0).unwrap();
     assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
@@ -395,11 +426,13 @@ fn kills_during_ring_change_lose_nothing() {
         let mut cluster = cluster_of(4, small(seed));
         fill(&mut cluster, 30);
         let mut clients = TestClients::new(seed, 4, 10, &[Level::Quorum], timeouts);
+
         if rng.below(2) == 0 {
             cluster.start_add_node("node5", 1.0).unwrap();
         } else {
             cluster.start_remove_node("node4", false).unwrap();
         }
+
         let until = rng.below(400);
         clients.run(&mut cluster, until, |_| false);
         let nodes = cluster.inspect().nodes();
@@ -407,6 +440,7 @@ fn kills_during_ring_change_lose_nothing() {
         cluster.kill(&victim).unwrap();
         clients.run_answers(&mut cluster, 20);
         cluster.advance(Duration::from_micros(rng.below(4) * 500_000));
+
         // The joiner of a change that was called off is gone; a leaver that is done too.
         if let Err(error) = cluster.restart(&victim) {
             assert_eq!(error.code(), "KV-E133", "seed {seed}: {error}");
@@ -414,6 +448,7 @@ fn kills_during_ring_change_lose_nothing() {
         let has_ended = clients
             .run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none());
         assert!(has_ended, "seed {seed}");
+
         clients.finish(&mut cluster);
         clients.judge();
         assert_filled(&mut cluster, 30);
@@ -432,16 +467,19 @@ fn restart_reports_blocking_ring_change() {
         while cluster.inspect().ring_change().unwrap().0 != stage {
             assert!(cluster.step());
         }
+
         for node in ["node1", "node2", "node3"] {
             cluster.kill(node).unwrap();
         }
         cluster.advance(Duration::from_secs(5));
+
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
         assert!(
             error.to_string().contains("because node1, node2 and node3 are down"),
             "{stage:?}: {error}"
         );
+
         let waits = "node3 is serving, but its recovery waits for a ring change that is stuck \
                      because node1 and node2 are down";
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
@@ -452,17 +490,20 @@ fn restart_reports_blocking_ring_change() {
             cluster.now().since(before) < Duration::SECOND,
             "{stage:?}: nobody can help meanwhile"
         );
+
         let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
         assert_eq!(
             cluster.get(b"key1", &via("node3")).unwrap_err().code(),
             "KV-E202",
             "it has yet to miss the others"
         );
+
         // Once a majority is back all goes on, and everybody serves.
         assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
         assert_eq!(cluster.inspect().ring_change(), None);
         assert!(cluster.get(b"key1", &via("node3")).is_ok());
         assert!(cluster.get(b"key1", &via("node1")).is_ok());
+
         cluster.restart("node2").unwrap();
         assert_eq!(cluster.inspect().nodes().len(), 3);
         assert_filled(&mut cluster, 40);
@@ -495,6 +536,7 @@ fn phi_threshold_scales_detection_time() {
         assert!(suspicions.iter().all(|event| event.detail.starts_with("node2")), "{suspicions:?}");
         suspicions.first().unwrap().at.since(killed)
     };
+
     let (usual, strict) = (suspected(8.0), suspected(16.0));
     assert!(strict.as_micros() > usual.as_micros() * 3 / 2, "{usual:?}, {strict:?}");
     assert!(strict.as_micros() < usual.as_micros() * 5 / 2, "{usual:?}, {strict:?}");
@@ -510,11 +552,14 @@ fn partitioned_restart_hands_off_after_heal() {
     cluster.advance(Duration::from_secs(6));
     let others = ["node1", "node2", "node3", "node5"].map(str::to_owned).to_vec();
     cluster.partition(&[vec!["node4".to_owned()], others], false).unwrap();
+
     let report = cluster.restart("node4").unwrap();
     assert_eq!(report.notes, ["node4 is serving, but no leader has heard from it yet"]);
+
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, []);
+
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Duration::from_secs(6));
     assert!(cluster.get(b"key1", &via).is_ok());

@@ -93,6 +93,7 @@ fn power_loss_takes_only_unsynced_records() {
 #[test]
 fn kill_takes_only_unwritten_records() {
     let (mut unwritten, mut unsynced) = (0, 0);
+
     for seed in 0..30 {
         let mut cluster = among_writes(seed);
         let before = whole_log(&cluster).progress;
@@ -108,6 +109,7 @@ fn kill_takes_only_unwritten_records() {
         unwritten += before.appended - before.written;
         unsynced += before.written - before.synced;
     }
+
     assert!(unwritten > 0, "{unwritten} and {unsynced}");
     assert!(unsynced > 0, "{unwritten} and {unsynced}");
 }
@@ -276,6 +278,7 @@ fn explained_appends_are_in_the_logs() {
         let Response::Explained { explanation, .. } = run(&mut cluster, commands) else {
             panic!("no explanation")
         };
+
         assert_eq!(explanation.storage.appends.len(), 3);
         for append in &explanation.storage.appends {
             let log =
@@ -315,6 +318,7 @@ fn long_keys_fit_the_window() {
         cluster.put(&key, &key, &RequestOptions::default()).unwrap();
     }
     cluster.get(&key, &RequestOptions::default()).unwrap();
+
     for commands in [
         "cache node1",
         "log node1",

@@ -52,26 +52,31 @@ fn removing_wiped_peer_unblocks_recovery() {
 #[ignore = "slow"]
 fn corrupt_log_is_refused_or_truncated() {
     let mut codes: BTreeMap<&str, u64> = BTreeMap::new();
+
     for seed in 0..SEEDS {
         let recover_prefix = seed % 2 == 0;
         let config = ClusterConfig { recover_prefix, ..small(seed) };
         let mut cluster = add_nodes(4, open_segmented(4_096, config, Backing::Memory));
         fill(&mut cluster, 60);
         cluster.advance(Duration::SECOND);
+
         cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap();
         assert_eq!(
             cluster.rig().damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(),
             "KV-E136"
         );
+
         let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
             cluster.remove_node("node3", true).unwrap();
         }
+
         cluster.advance(Duration::from_secs(20));
         assert_filled(&mut cluster, 60);
         assert_sound(&mut cluster);
     }
+
     let refused: u64 =
         codes.iter().filter(|(code, _)| **code != "ok").map(|(_, count)| count).sum();
     assert!(refused > 5, "{codes:?}");
@@ -83,22 +88,26 @@ fn corrupt_log_is_refused_or_truncated() {
 #[ignore = "slow"]
 fn single_power_loss_loses_no_write() {
     let (mut torn, mut unsynced) = (0_u64, 0);
+
     for seed in 0..SEEDS {
         let mut random = Rng::from_seed(seed);
         let nodes = 3 + (seed % 3) as u32;
         let mut cluster = cluster_of(nodes, small(seed));
         let mut clients = TestClients::new(seed, 8, 6, &[Level::Quorum], may_time_out);
+
         for _ in 0..3 {
             clients.run_answers(&mut cluster, 20 + random.below(60));
             for _ in 0..random.below(40) {
                 clients.tend(&mut cluster);
                 cluster.step();
             }
+
             let victim = format!("node{}", 1 + random.below(u64::from(nodes)));
             unsynced += u64::from(cluster.cut_power(&victim).unwrap().unsynced_bytes > 0);
             if random.below(2) == 0 {
                 clients.run_answers(&mut cluster, 1 + random.below(40));
             }
+
             let report = cluster.restart(&victim).unwrap();
             torn +=
                 report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count()
@@ -111,12 +120,14 @@ fn single_power_loss_loses_no_write() {
             let gone = cluster.check().anomalies.lost_writes;
             assert_eq!(gone, 0, "seed {seed}: fewer than a quorum lost it");
         }
+
         clients.run_answers(&mut cluster, 60);
         clients.finish(&mut cluster);
         clients.judge();
         assert_sound(&mut cluster);
         assert!(cluster.repair().unwrap().pairs.is_empty());
     }
+
     assert!(torn > SEEDS, "{torn} {unsynced}: nothing was tried");
     assert!(unsynced > SEEDS, "{torn} {unsynced}: nothing was tried");
 }
@@ -153,6 +164,7 @@ impl Written {
 #[ignore = "slow"]
 fn total_power_loss_reports_exact_losses() {
     let (mut gone, mut kept) = (0, 0);
+
     for seed in 0..SEEDS {
         let mut random = Rng::from_seed(seed);
         let mut cluster = cluster_of(3, small(seed));
@@ -163,6 +175,7 @@ fn total_power_loss_reports_exact_losses() {
             written.collect(&mut cluster);
         }
         written.collect(&mut cluster);
+
         NODES.iter().for_each(|node| cluster.power_loss(node).unwrap());
         for waiting in ["node1", "node2"] {
             let report = cluster.restart(waiting).unwrap();
@@ -174,12 +187,14 @@ fn total_power_loss_reports_exact_losses() {
         }
         let error = cluster.get(b"key1", &PLAIN).unwrap_err();
         assert!(error.to_string().contains("recovering"), "{error}");
+
         let report = cluster.restart("node3").unwrap();
         assert!(
             report.notes.iter().any(|note| note.contains("too few other replicas are intact")),
             "{report:?}"
         );
         assert!(NODES.iter().all(|node| state(&cluster, node) == NodeState::Up));
+
         cluster.advance(Duration::from_secs(3));
         written.collect(&mut cluster);
         let mut missing = 0;
@@ -192,12 +207,14 @@ fn total_power_loss_reports_exact_losses() {
             }
         }
         (gone, kept) = (gone + missing, kept + written.acknowledged.len() as u64 - missing);
+
         let report = cluster.check();
         assert_eq!(report.violations, [], "seed {seed}");
         let told = report.anomalies.lost_writes;
         assert_eq!(told, missing, "seed {seed}: every loss is accounted for, and nothing else");
         assert!(cluster.repair().unwrap().pairs.is_empty(), "all replicas are equal");
     }
+
     assert!(gone > SEEDS, "{gone} gone, {kept} kept: nothing was tried");
     assert!(kept > SEEDS, "{gone} gone, {kept} kept: nothing was tried");
 }
@@ -209,9 +226,11 @@ fn recovering_node_serves_no_reads() {
     cluster.put(b"key1", b"newer", &at(Level::All)).unwrap();
     cluster.kill("node3").unwrap();
     cluster.power_loss("node1").unwrap();
+
     let report = cluster.restart("node1").unwrap();
     assert!(report.notes.iter().any(|note| note.contains("until node3 responds")), "{report:?}");
     assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
+
     // It counts for writes, and not for reads.
     assert_eq!(cluster.put(b"new", b"1", &PLAIN).unwrap().acks.len(), 2);
     for key in ["key1", "new"] {
@@ -219,6 +238,7 @@ fn recovering_node_serves_no_reads() {
         assert!(error.to_string().contains("node1 is recovering"), "{error}");
     }
     assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
+
     let report = cluster.restart("node3").unwrap();
     assert_eq!(
         report.notes,
@@ -257,10 +277,13 @@ fn sync_policy_bounds_power_loss() {
         assert_sound(&mut cluster);
         (unsynced.iter().sum::<u64>(), 10 - cluster.inspect().count())
     };
+
     assert_eq!(lost(SyncPolicy::Always, Duration::ZERO), (0, 0));
     assert_eq!(lost(SyncPolicy::Always, Duration::SECOND), (0, 0));
+
     let (unsynced, _) = lost(SyncPolicy::Interval, Duration::ZERO);
     assert!(unsynced > 0);
+
     // The clock's own notes are written every 100 ms: they may be behind the last sync.
     assert_eq!(lost(SyncPolicy::Interval, Duration::SECOND).1, 0);
     let (unsynced, gone) = lost(SyncPolicy::Never, Duration::SECOND);
@@ -279,6 +302,7 @@ fn lost_data_is_restored_after_reopen() {
         vnodes: None,
         new_uid: 7,
     };
+
     let config = ClusterConfig { sync: SyncPolicy::Interval, ..small(4) };
     let mut cluster = cluster_on(3, config.clone(), backing());
     cluster.advance(Duration::SECOND);
@@ -286,10 +310,12 @@ fn lost_data_is_restored_after_reopen() {
     cluster.session().sync_host().unwrap();
     let report = cluster.cut_power("node2").unwrap();
     assert!(report.unsynced_bytes > 20 * 20, "{report:?}");
+
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(config, backing()).unwrap();
     let restored = "node2 may have lost data, so it was restored from the other replicas";
     assert!(opened.notes.iter().any(|note| note == restored), "{opened:?}");
+
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
@@ -373,16 +399,19 @@ fn reported_loss_stays_legal_after_growth() {
             );
             cluster.advance(Duration::from_secs(5));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();
+
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();
             names.iter().for_each(|name| cluster.power_loss(name).unwrap());
             names.iter().for_each(|name| drop(cluster.restart(name).unwrap()));
             cluster.advance(Duration::from_secs(5));
+
             for number in nodes + 1..=nodes + joiners {
                 cluster.add_node(&format!("node{number}"), 1.0).unwrap();
             }
             gone += u32::from(cluster.get(b"apple", &PLAIN).unwrap().value.is_none());
             assert_sound(&mut cluster);
         }
+
         assert!(gone > 0, "{nodes} nodes: nothing was lost");
     }
 }
@@ -406,11 +435,13 @@ fn power_loss_during_join_loses_nothing() {
             matches!(error.code().name(), "KV-E202" | "KV-E201")
         });
         clients.run_answers(&mut cluster, 60);
+
         cluster.start_add_node("node5", 1.0).unwrap();
         for _ in 0..random.below(400) {
             clients.tend(&mut cluster);
             cluster.step();
         }
+
         let victim = format!("node{}", 1 + random.below(5));
         // A joiner whose change was called off is no node any more.
         if cluster.power_loss(&victim).is_ok() {
@@ -418,11 +449,13 @@ fn power_loss_during_join_loses_nothing() {
             let report = cluster.restart(&victim);
             assert!(report.is_ok(), "seed {seed}, {victim}: {report:?}");
         }
+
         clients.run_answers(&mut cluster, 100);
         assert!(
             clients
                 .run(&mut cluster, 1_000_000, |cluster| cluster.inspect().ring_change().is_none())
         );
+
         clients.finish(&mut cluster);
         cluster.advance(Duration::SECOND);
         clients.judge();
@@ -440,6 +473,7 @@ fn restore_survives_second_power_loss() {
         let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Never, ..small(1) });
         cluster.advance(Duration::SECOND);
         fill(&mut cluster, 60);
+
         cluster.power_loss("node2").unwrap();
         cluster.session().begin_command(Some(ReplayPoint::Poll(moment)));
         drop(cluster.restart("node2"));
@@ -447,6 +481,7 @@ fn restore_survives_second_power_loss() {
         if state(&cluster, "node2") == NodeState::Up {
             return assert!(moment > 10, "the restore has only {moment} moments");
         }
+
         cluster.power_loss("node2").unwrap();
         cluster.restart("node2").unwrap();
         while state(&cluster, "node2") == NodeState::Recovering && cluster.now() < Time(20_000_000)

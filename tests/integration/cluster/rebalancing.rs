@@ -29,18 +29,21 @@ fn held(cluster: &Cluster, node: &str) -> u64 {
 #[test]
 fn concurrent_put_aborts_last_node_removal() {
     let (mut stayed, mut left) = (0, 0);
+
     for events in 0.. {
         let mut cluster = cluster_of(1, small(events));
         cluster.start_remove_node("node1", false).unwrap();
         (0..events).for_each(|_| {
             cluster.step();
         });
+
         let is_over = cluster.inspect().ring_change().is_none();
         let put = cluster.start_put(b"k", b"v", &PLAIN);
         while cluster.inspect().ring_change().is_some() {
             assert!(cluster.step());
         }
         cluster.advance(Duration::from_secs(2));
+
         let ended = cluster.session().take_ring_change().unwrap().1;
         let answer = put.and_then(|put| cluster.take_answer(put).unwrap());
         match (answer, ended) {
@@ -59,11 +62,13 @@ fn concurrent_put_aborts_last_node_removal() {
             }
             (answer, ended) => panic!("{events} events: {answer:?}, {ended:?}"),
         }
+
         assert_sound(&mut cluster);
         if is_over {
             break;
         }
     }
+
     assert!(stayed > 0, "stayed {stayed}, left {left}");
     assert!(left > 0, "stayed {stayed}, left {left}");
 }
@@ -89,6 +94,7 @@ fn weighted_ring_changes_copy_the_minimum() {
         let mut cluster =
             cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
         fill(&mut cluster, 300);
+
         for (label, weight) in [("c", 1.0), ("d", 2.0), ("e", 0.5), ("f", 3.25)] {
             let report = cluster.add_node(label, weight).unwrap();
             assert_minimal(&report);
@@ -98,6 +104,7 @@ fn weighted_ring_changes_copy_the_minimum() {
             assert!(report.pairs.iter().all(|pair| pair.to == label));
             assert_sound(&mut cluster);
         }
+
         for label in ["node1", "d", "c", "node2", "f"] {
             let keys = held(&cluster, label);
             let report = cluster.remove_node(label, false).unwrap();
@@ -106,6 +113,7 @@ fn weighted_ring_changes_copy_the_minimum() {
             assert!(report.pairs.iter().all(|pair| pair.from == label));
             assert_sound(&mut cluster);
         }
+
         assert_filled(&mut cluster, 300);
     }
 }

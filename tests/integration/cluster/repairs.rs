@@ -69,21 +69,25 @@ fn tombstone_purge_waits_for_all_replicas() {
         cluster.delete(format!("key{number}").as_bytes(), &PLAIN).unwrap();
     }
     cluster.advance(Duration::SECOND);
+
     let report = cluster.repair().unwrap();
     assert_eq!(
         (report.compared.tombstones, report.pairs.len()),
         (0, 0),
         "a member is away: {report:?}"
     );
+
     cluster.restart("node2").unwrap();
     let report = cluster.repair().unwrap();
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
     assert!(report.compared.tombstones == 20, "{report:?}");
     assert!(repaired > 0, "{report:?}");
+
     let report = cluster.repair().unwrap();
     assert_eq!((report.compared.tombstones, report.pairs.len()), (0, 0), "{report:?}");
     let groups = report.compared.groups;
     assert_eq!(report.compared.digests, 3 * groups, "equal replicas cost a digest each");
+
     // The coordinators have yet to hear that node2 is back.
     cluster.advance(Duration::SECOND);
     for number in 0..20 {
@@ -106,12 +110,14 @@ fn leader_repairs_every_minute() {
     cluster.advance(Duration::SECOND);
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(61));
+
     let counts = cluster.inspect().metrics().repairs;
     assert!(counts.passes >= 1, "{counts:?}");
     assert!(counts.versions_streamed == 2, "{counts:?}");
     assert!(counts.tombstones_collectable == 1, "{counts:?}");
     assert!(cluster.repair().unwrap().pairs.is_empty());
     assert_eq!(cluster.inspect().metrics().repairs.passes, counts.passes + 1);
+
     // A command waits for a pass under way.
     cluster.advance(Duration::from_secs(60));
     cluster.add_node("node4", 1.0).unwrap();
@@ -127,9 +133,11 @@ fn floor_moves_with_its_range() {
         cluster.delete(format!("key{number}").as_bytes(), &PLAIN).unwrap();
     }
     assert_eq!(cluster.repair().unwrap().compared.tombstones, 30);
+
     cluster.add_node("node4", 1.0).unwrap();
     let report = cluster.repair().unwrap();
     assert_eq!((report.pairs.len(), report.compared.tombstones), (0, 0), "{report:?}");
+
     cluster.remove_node("node1", false).unwrap();
     cluster.kill("node2").unwrap();
     cluster.remove_node("node2", true).unwrap();
@@ -148,6 +156,7 @@ fn quorum_deletes_survive_faults() {
         fill(&mut cluster, 40);
         let mut deleted = std::collections::BTreeSet::new();
         let mut joined = 4;
+
         for round in 0..6 {
             let away = format!("node{}", 2 + rng.below(3));
             let is_away = match rng.below(3) {
@@ -155,6 +164,7 @@ fn quorum_deletes_survive_faults() {
                 1 => cluster.power_loss(&away).is_ok(),
                 _ => false,
             };
+
             for _ in 0..8 {
                 let key = format!("key{}", rng.below(40));
                 if rng.below(3) == 0 {
@@ -165,6 +175,7 @@ fn quorum_deletes_survive_faults() {
                     deleted.insert(key);
                 }
             }
+
             cluster.advance(Duration::from_secs(rng.below(150)));
             if is_away {
                 cluster.restart(&away).unwrap();
@@ -179,11 +190,13 @@ fn quorum_deletes_survive_faults() {
             if rng.below(2) == 0 {
                 cluster.repair().unwrap();
             }
+
             for key in &deleted {
                 let read = cluster.get(key.as_bytes(), &at(Level::Quorum)).unwrap();
                 assert!(read.value.is_none(), "seed {seed}: {key} is back in round {round}");
             }
         }
+
         cluster.advance(Duration::from_secs(5));
         cluster.repair().unwrap();
         let again = cluster.repair().unwrap();
@@ -202,12 +215,14 @@ fn floor_spares_partitioned_nodes_writes() {
     let others = (1..5).map(|number| format!("node{number}")).collect();
     cluster.partition(&[vec!["node5".to_owned()], others], false).unwrap();
     cluster.advance(Duration::from_secs(5));
+
     let alone = RequestOptions { via: Some("node5".to_owned()), ..at(Level::One) };
     let is_stored = |number: &u32, cluster: &mut kvsim::Cluster| {
         cluster.put(format!("alone{number}").as_bytes(), b"stored", &alone).is_ok()
     };
     let stored: Vec<u32> = (0..60).filter(|number| is_stored(number, &mut cluster)).collect();
     assert!(stored.len() > 20);
+
     let others = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
     for number in 0..60 {
         let _ = cluster.delete(format!("key{number}").as_bytes(), &others);
@@ -217,6 +232,7 @@ fn floor_spares_partitioned_nodes_writes() {
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(10));
     cluster.repair().unwrap();
+
     for number in stored {
         let read = cluster.get(format!("alone{number}").as_bytes(), &at(Level::All)).unwrap();
         assert_eq!(read.value.as_deref(), Some(&b"stored"[..]), "alone{number}");
@@ -234,6 +250,7 @@ fn indeterminate_delete_is_not_data_loss() {
         cluster.set_disk(node, Some(DiskFault::Full)).unwrap();
     }
     assert!(matches!(cluster.delete(b"key", &PLAIN), Err(Error::ReplicaDisks { .. })));
+
     cluster.heal(HealScope::All);
     for node in ["node2", "node3"] {
         cluster.restart(node).unwrap();

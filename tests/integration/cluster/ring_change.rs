@@ -263,6 +263,7 @@ fn ring_changes_copy_the_minimum() {
     for replicas in [1, 2, 3] {
         let mut world = World::with_nodes(replicas, 1);
         world.write(0..1_500, 1);
+
         for _ in 0..4 {
             let before = world.members();
             let (joiner, moved) = world.grow();
@@ -277,6 +278,7 @@ fn ring_changes_copy_the_minimum() {
             );
             world.assert_placed(0..1_500, 1);
         }
+
         for leaver in [2, 1, 4, 3].map(NodeId) {
             let before = world.members();
             let moved = world.shrink(leaver);
@@ -348,6 +350,7 @@ fn old_owner_pushes_before_discarding() {
             }
         }
     });
+
     assert!(written);
     assert!(matches!(ended, ChangeOutcome::Complete(_)));
     world.assert_placed(0..300, 2);
@@ -495,11 +498,13 @@ fn batch_removal_tolerates_lost_majorities() {
         world.write(0..300, 1);
         world.down = dead.iter().copied().map(NodeId).collect();
         let before = world.members();
+
         let survives = |n: &u32| {
             let owners = NaiveRing::new(&before, replicas).owners(key(*n).token());
             owners.as_slice().iter().any(|node| !world.down.contains(node))
         };
         let (left, lost): (Vec<u32>, Vec<u32>) = (0..300).partition(survives);
+
         let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove(world.down.clone()))
         else {
             panic!("{dead:?}")
@@ -518,12 +523,13 @@ fn batch_removal_tolerates_lost_majorities() {
 
 #[test]
 fn forced_removal_spreads_sole_surviving_version() {
-    // Of five copies, and of three on more nodes: the dead were the rest of the quorum.
+    // Of five replicas, and of three on more nodes: the dead were the rest of the quorum.
     for (replicas, nodes, dead) in [(5, 5, [1, 2].as_slice()), (5, 7, &[1, 2, 3]), (3, 6, &[2, 5])]
     {
         let mut world = World::with_nodes(replicas, nodes);
         world.write(0..200, 1);
         let dead: BTreeSet<NodeId> = dead.iter().copied().map(NodeId).collect();
+
         let mut expected = Vec::new();
         for n in 0..200 {
             let owners = *world.topology.replicas(key(n).token());
@@ -539,6 +545,7 @@ fn forced_removal_spreads_sole_surviving_version() {
                 expected.push(n);
             }
         }
+
         world.down.clone_from(&dead);
         assert!(matches!(world.change(Change::ForceRemove(dead)), ChangeOutcome::Complete(_)));
         assert!(expected.len() > 100);
@@ -586,10 +593,12 @@ fn recovering_node_refuses_reads_until_restored() {
     world.replicas[&node].store().sync().unwrap();
     let topology = Arc::clone(&world.topology);
     world.open(node, Arc::clone(&topology));
+
     let owned =
         (0..300).map(key).find(|key| topology.replicas(key.token()).contains(node)).unwrap();
     let read = Request::Get { epoch: topology.epoch(), key: owned, cache: CacheMode::Fill };
     assert!(matches!(world.deliver(node, &read), Some(Err(Refusal::Recovering))));
+
     let ChangeOutcome::Complete(moved) = world.change(Change::Restore(node)) else {
         panic!("aborted")
     };
@@ -608,6 +617,7 @@ fn interrupted_change_resumes_to_completion() {
         world.open(joiner, Arc::clone(&world.topology));
         let mut change =
             RingChange::new(Arc::clone(&world.topology), Change::Add(member), world.now);
+
         for _ in 0..stop {
             match change.poll() {
                 ChangeStep::Publish(topology) => {
@@ -621,6 +631,7 @@ fn interrupted_change_resumes_to_completion() {
                 ChangeStep::Wait | ChangeStep::Done(_) => break,
             }
         }
+
         // Everything stops; what survives is what the logs say.
         let known = world
             .replicas
@@ -629,10 +640,12 @@ fn interrupted_change_resumes_to_completion() {
             .max_by_key(|topology| topology.epoch())
             .unwrap();
         world.topology = known;
+
         if world.topology.stage().is_some() {
             let resumed = RingChange::resume(Arc::clone(&world.topology), world.now);
             assert!(matches!(world.drive(resumed, |_, _| {}), ChangeOutcome::Complete(_)));
         }
+
         let members =
             world.topology.nodes().into_iter().map(|member| member.id).collect::<BTreeSet<_>>();
         world.replicas.retain(|node, _| members.contains(node));
@@ -648,13 +661,16 @@ fn replies_wait_for_fence_sync() {
         ..world.topology.record().clone()
     };
     world.topology = Arc::new(Topology::new(record));
+
     let replica = &world.replicas[&NodeId(1)];
     let fence = Request::Fence { topology: Arc::clone(&world.topology) };
     let fenced = replica.stage(world.now, &fence).unwrap();
     assert_eq!(fenced.durability, Durability::Synced);
+
     // Until that sync is done, whatever else is answered waits for it too.
     let read = Request::Get { epoch: world.topology.epoch(), key: key(1), cache: CacheMode::Fill };
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::Synced);
+
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::None);
 }
@@ -673,11 +689,13 @@ fn repair_converges_without_resurrecting_deletes() {
                 world.ask(*node, &key, deleted.clone(), Origin::Client).unwrap();
             }
         }
+
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
             panic!("seed {seed}")
         };
         (world.lost, world.twice) = (0, 0);
+
         // Who did not answer in time has not raised its floor: the next pass has it do so.
         let ChangeOutcome::Complete(next) = world.change(Change::Repair) else {
             panic!("seed {seed}")
@@ -686,6 +704,7 @@ fn repair_converges_without_resurrecting_deletes() {
             moved.compared.tombstones + next.compared.tombstones > 0,
             "seed {seed}: {moved:?}, {next:?}"
         );
+
         let ChangeOutcome::Complete(again) = world.change(Change::Repair) else {
             panic!("seed {seed}")
         };
@@ -695,6 +714,7 @@ fn repair_converges_without_resurrecting_deletes() {
             "seed {seed}: {again:?}"
         );
         assert_eq!(again.compared.digests, 3 * again.compared.groups);
+
         world.grow();
         world.shrink(NodeId(1));
         for n in 0..60 {
@@ -723,16 +743,19 @@ fn repair_drops_deleted_keys_from_backup() {
         {
             world.ask(node, &key(n), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
         }
+
         let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
             panic!("seed {seed}")
         };
         assert_eq!(moved.compared.tombstones, 10);
+
         // Node 2 was not there when key 20 came, and has what was deleted.
         let old = &world.replicas[&NodeId(2)];
         old.store().discard(world.topology.epoch(), &[TokenRange::ALL]).unwrap();
         for n in (0..30).filter(|n| *n != 20) {
             world.ask(NodeId(2), &key(n), entry(1), Origin::ReadRepair).unwrap();
         }
+
         world.rng = Rng::from_seed(seed);
         // Who does not answer in time takes no part in that pass.
         let lost = if seed == 0 { 0 } else { 20 };
@@ -744,6 +767,7 @@ fn repair_drops_deleted_keys_from_backup() {
             assert_eq!(moved.compared.tombstones, 0);
             (copied(&moved), moved.compared.dropped)
         });
+
         let sums = passes.iter().fold((0, 0), |sums, pass| (sums.0 + pass.0, sums.1 + pass.1));
         // An answer that is lost is not counted again.
         let exact = lost == 0;
@@ -751,10 +775,12 @@ fn repair_drops_deleted_keys_from_backup() {
             sums == (1, 10) || !exact && sums.0 <= 1 && sums.1 <= 10,
             "seed {seed}: {passes:?}"
         );
+
         world.assert_placed(10..30, 1);
         let floor = world.replicas[&NodeId(2)].store().floors(&[TokenRange::ALL]);
         assert!(floor.iter().all(|of| of.floor > entry(2).version), "seed {seed}: {floor:?}");
         assert!(!floor.is_empty(), "seed {seed}: {floor:?}");
+
         for n in 0..10 {
             for node in [1, 2, 3].map(NodeId) {
                 assert_eq!(world.held(node, &key(n)), None, "seed {seed}");
@@ -765,6 +791,7 @@ fn repair_drops_deleted_keys_from_backup() {
                 );
             }
         }
+
         let ChangeOutcome::Complete(again) = world.change(Change::Repair) else {
             panic!("seed {seed}")
         };
@@ -785,10 +812,12 @@ fn down_owner_blocks_floor_raise() {
         world.ask(node, &key(0), deleted.clone(), Origin::Client).unwrap();
     }
     world.down.insert(NodeId(3));
+
     let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
         panic!("not complete")
     };
     assert_eq!((moved.left_out.len(), moved.compared.tombstones), (1, 0));
+
     world.down.clear();
     let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else {
         panic!("not complete")
@@ -798,6 +827,7 @@ fn down_owner_blocks_floor_raise() {
         (1, 1),
         "one of the two brings it to node 3"
     );
+
     // A leader of an older epoch raises nothing.
     let (epoch, ranges) = (world.topology.epoch(), Arc::from([TokenRange::ALL]));
     world.grow();

@@ -120,12 +120,15 @@ fn large_cluster_detects_ten_failures() {
     while dead.len() < 10 {
         dead.insert(format!("node{}", 1 + rng.below(100)));
     }
+
     let dead: Vec<String> = dead.into_iter().collect();
     let died = cluster.now();
     dead.iter().for_each(|node| cluster.kill(node).unwrap());
     let options = MembershipOptions::default();
+
     cluster.advance(options.detection_bound(100));
     assert_all_tell(&cluster, "dead", died, &dead, "ten of a hundred");
+
     let returned = cluster.now();
     dead.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     cluster.advance(speaks_within(&options) + options.dissemination(100));

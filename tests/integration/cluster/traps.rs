@@ -14,6 +14,7 @@ use super::{at, cluster_of, cluster_with, kill_at, small};
 #[test]
 fn trap_fires_once_on_nth_message() {
     let kill = TrapEffect::Kill { power_loss: false, down_for: Duration::from_millis(120) };
+
     // A put is sent again every 50 ms.
     for (effect, tens_of_ms) in
         [(TrapEffect::Lose, 5), (TrapEffect::Delay(Duration::from_millis(20)), 2), (kill, 15)]
@@ -28,6 +29,7 @@ fn trap_fires_once_on_nth_message() {
                 effect,
             })
             .unwrap();
+
         let mut options = at(Level::All);
         options.via = Some("node1".to_owned());
         let took = [b"a", b"b", b"c"]

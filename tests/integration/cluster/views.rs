@@ -49,11 +49,13 @@ fn leader_report_follows_failover() {
     let mut cluster = settled(1);
     let before = cluster.inspect().leader();
     let leader = before.leader.clone().unwrap();
+
     assert!(before.is_ready, "{before:?}");
     assert!(before.absence.is_none(), "{before:?}");
     assert!(before.others.is_empty(), "{before:?}");
     assert_eq!((before.known_to.len(), before.voters.len()), (5, 5));
     assert!(before.voters.iter().all(|voter| voter.state == NodeState::Up));
+
     cluster.kill(&leader).unwrap();
     let gap = cluster.inspect().leader();
     assert_eq!(
@@ -64,6 +66,7 @@ fn leader_report_follows_failover() {
         hint_of(&mut cluster, "leader").starts_with("run `advance 10s`"),
         "the others are a majority: time is all it takes"
     );
+
     cluster.advance(ELECTION_BOUND);
     let after = cluster.inspect().leader();
     assert_ne!(after.leader.as_ref().unwrap(), &leader);
@@ -83,14 +86,18 @@ fn lost_majority_reports_cause_and_remedy() {
     cluster.advance(ELECTION_BOUND);
     let report = cluster.inspect().leader();
     let absence = report.absence.unwrap();
+
     assert_eq!(report.leader, None);
     assert!(absence.why.starts_with("node1, node2 and node3 cannot vote"), "{}", absence.why);
+
     let hint = hint_of(&mut cluster, "leader");
     assert!(hint.starts_with("run `restart node1; "), "{hint}");
     assert!(hint.contains("`removenode node1 node2 node3 --force`"), "{hint}");
+
     cluster.remove_nodes(&["node1", "node2", "node3"], true).unwrap();
     cluster.advance(ELECTION_BOUND);
     assert!(cluster.inspect().leader().leader.is_some(), "what it said helps");
+
     let mut cluster = settled(2);
     for node in ["node1", "node2", "node3"] {
         cluster.pause(node).unwrap();
@@ -108,12 +115,14 @@ fn partition_sides_mark_each_other_down() {
     cut(&mut cluster);
     cluster.advance(death_bound());
     let beliefs = cluster.members_report(None).unwrap();
+
     for (one, other) in [("node1", "node4"), ("node5", "node2")] {
         assert_eq!(
             (state(&beliefs, one, other), state(&beliefs, other, one)),
             (MemberState::Down, MemberState::Down)
         );
     }
+
     assert_eq!(
         (state(&beliefs, "node1", "node2"), state(&beliefs, "node4", "node3")),
         (MemberState::Up, MemberState::Up)
@@ -130,6 +139,7 @@ fn partition_sides_mark_each_other_down() {
         "the majority's: {:?}",
         cluster.inspect().leader()
     );
+
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5) + ELECTION_BOUND);
     let beliefs = cluster.members_report(None).unwrap();
@@ -143,12 +153,14 @@ fn views_come_only_from_running_nodes() {
     cluster.kill("node2").unwrap();
     cluster.pause("node3").unwrap();
     cluster.advance(death_bound());
+
     let alone = cluster.members_report(Some("node4")).unwrap();
     let ids: Vec<&str> = alone.members.iter().map(|row| &*row.id).collect();
     assert_eq!(ids, ["node1", "node2", "node3", "node4", "node5"]);
     assert!(alone.members.iter().all(|row| row.as_seen_by == "node4"));
     assert!(alone.notes.is_empty());
     assert_eq!(state(&alone, "node2", "node4"), MemberState::Down);
+
     let all = cluster.members_report(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
@@ -189,6 +201,7 @@ fn control_plane_events_are_readable() {
         assert!(events.iter().all(|event| event.node.is_some()), "{kind} is told by a node");
         events.into_iter().map(|event| event.detail).collect::<Vec<_>>()
     };
+
     assert!(said("suspect")[0].starts_with("node5 phi "), "{:?}", said("suspect"));
     assert!(said("dead").contains(&"node5 was suspected and stayed silent".to_owned()));
     assert!(
@@ -196,10 +209,13 @@ fn control_plane_events_are_readable() {
     );
     assert!(said("raise").iter().all(|detail| detail.starts_with("its own incarnation to ")));
     assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
+
     let kinds: BTreeSet<&str> = EventKind::ALL.map(EventKind::name).into();
     assert_eq!(kinds.len(), EventKind::ALL.len());
+
     let all = cluster.inspect().last_events(usize::MAX, None, None).unwrap();
     assert!(all.iter().all(|event| kinds.contains(event.kind)), "every kind is explained");
+
     let chatter = |detail: &str| detail.starts_with("gossip") || detail.starts_with("heartbeat");
     assert!(
         !all.iter().any(|event| chatter(&event.detail)),
@@ -235,11 +251,13 @@ fn stale_gossip_does_not_revive_removed_node() {
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
+
     cluster
         .partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false)
         .unwrap();
     cluster.advance(Duration::from_secs(10));
     assert!(!cluster.members().contains(&"node5".to_owned()));
+
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
     cluster.heal(HealScope::All);

@@ -59,12 +59,14 @@ fn live_json_output_matches_simulation() {
         &script,
     ]);
     assert_eq!(live.status.code(), simulated.status.code());
+
     let (expected, answered) = (answers(&simulated.stdout), answers(&live.stdout));
     assert!(expected.len() > 40, "{}", expected.len());
     for (expected, answered) in expected.iter().zip(&answered) {
         assert_eq!(answered, expected);
     }
     assert_eq!(answered.len(), expected.len());
+
     let (expected, refused) = (answers(&simulated.stderr), answers(&live.stderr));
     assert!(expected.len() > 5, "{}", expected.len());
     assert_eq!(refused, expected);
@@ -89,6 +91,7 @@ fn live_text_output_matches_simulation() {
         };
         text.lines().filter(|line| !is_opening(line)).map(without_duration).collect::<Vec<_>>()
     };
+
     let simulated = words(kvsim(&["--nodes", "1", "-c", commands]));
     assert!(simulated.len() > 20, "{simulated:?}");
     assert_eq!(

@@ -54,6 +54,7 @@ fn data_calls_fail_without_servers() {
     assert!(store.servers().is_empty());
     assert!(store.stats().servers.is_empty());
     assert!(!store.remove_server("node1").unwrap());
+
     store.clear_data().unwrap();
     store.clear().unwrap();
     store.sync().unwrap();
@@ -64,6 +65,7 @@ fn set_overwrite_and_remove() {
     for servers in 1..=5 {
         let store = store_with(servers);
         assert_eq!(store.get("apple").unwrap(), None);
+
         store.set("apple", "red").unwrap();
         store.set("apple", "green").unwrap();
         store.set(b"\x00\xff", b"").unwrap();
@@ -72,11 +74,13 @@ fn set_overwrite_and_remove() {
         assert!(store.exists("apple").unwrap());
         assert!(!store.exists("pear").unwrap());
         assert_eq!(store.len(), 2);
+
         assert!(store.remove("apple").unwrap());
         assert!(!store.remove("apple").unwrap());
         assert!(!store.remove("pear").unwrap());
         assert!(!store.exists("apple").unwrap());
         assert_eq!((store.len(), store.is_empty()), (1, false));
+
         store.set("apple", "yellow").unwrap();
         assert_eq!(store.get("apple").unwrap(), Some(b"yellow".to_vec()));
     }
@@ -90,6 +94,7 @@ fn values_expire() {
     store.set_with_ttl("short", "x", Duration::from_millis(1)).unwrap();
     #[expect(clippy::disallowed_methods, reason = "the store runs by the wall clock")]
     let started = std::time::Instant::now();
+
     while store.exists("short").unwrap() {
         assert!(started.elapsed() < Duration::from_secs(120), "the key does not expire");
         std::thread::yield_now();
@@ -102,6 +107,7 @@ fn values_expire() {
         (store.len(), store.stats().keys, store.keys_for_server("node1").unwrap().len()),
         (2, 2, 2)
     );
+
     store.set("long", "y").unwrap();
     store.set_with_ttl("long", "z", Duration::ZERO).unwrap();
     assert!(!store.exists("long").unwrap(), "an expired version hides the older one");
@@ -114,6 +120,7 @@ fn batches_match_single_calls() {
         (0..1_000).map(|i| (format!("key{i}"), format!("value{i}"))).collect();
     store.set_many(pairs.iter().map(|(key, value)| (key, value))).unwrap();
     assert_eq!(store.len(), 1_000);
+
     let keys = pairs.iter().map(|(key, _)| key.as_str()).chain(["missing"]);
     let values = store.get_many(keys).unwrap();
     assert_eq!(values.len(), 1_001);
@@ -124,11 +131,13 @@ fn batches_match_single_calls() {
             .zip(&pairs)
             .all(|(found, (_, value))| found.as_deref() == Some(value.as_bytes()))
     );
+
     store.set_many([("twice", "first"), ("twice", "second")]).unwrap();
     assert_eq!(store.get("twice").unwrap().as_deref(), Some(&b"second"[..]));
     assert_eq!(store.remove_many(["key7", "missing", "key7"]).unwrap(), 1);
     assert_eq!(store.remove_many(pairs.iter().map(|(key, _)| key)).unwrap(), 999);
     assert_eq!((store.get("key0").unwrap(), store.len()), (None, 1));
+
     store.set_many(Vec::<(&str, &str)>::new()).unwrap();
     assert!(store.get_many(Vec::<&str>::new()).unwrap().is_empty());
     assert_eq!(store.remove_many(Vec::<&str>::new()).unwrap(), 0);
@@ -169,6 +178,7 @@ fn key_and_value_limits_are_enforced() {
     let longest = vec![b'k'; 1_024];
     store.set(&longest, vec![0; DEFAULT_MAX_VALUE]).unwrap();
     assert_eq!(store.get(&longest).unwrap().map(|value| value.len()), Some(DEFAULT_MAX_VALUE));
+
     for key in [vec![], vec![b'k'; 1_025]] {
         assert_eq!(code(store.set(&key, "x")), "KV-E130");
         assert_eq!(code(store.get(&key)), "KV-E130");
@@ -176,8 +186,10 @@ fn key_and_value_limits_are_enforced() {
         assert_eq!(code(store.remove(&key)), "KV-E130");
         assert_eq!(code(store.server_for_key(&key)), "KV-E130");
     }
+
     assert_eq!(code(store.set("key", vec![0; DEFAULT_MAX_VALUE + 1])), "KV-E131");
     assert_eq!(store.len(), 1);
+
     let small = KeyValueStore::builder().max_value(3).build().unwrap();
     small.add_server("node1").unwrap();
     small.set("key", "abc").unwrap();
@@ -188,6 +200,7 @@ fn key_and_value_limits_are_enforced() {
 #[test]
 fn builder_rejects_out_of_range_settings() {
     let builder = KeyValueStore::builder;
+
     for refused in [
         builder().vnodes(0),
         builder().vnodes(4_097),
@@ -198,6 +211,7 @@ fn builder_rejects_out_of_range_settings() {
     ] {
         assert_eq!(code(refused.build()), "KV-E401");
     }
+
     let error = builder().replicas(8).build().unwrap_err();
     let text = "KV-E401 replicas must be from 1 to 7, not 8; choose another value";
     assert_eq!(error.to_string(), text);
@@ -245,6 +259,7 @@ fn data_survives_ring_changes() {
     let keys = || (0..300).map(|i| format!("key{i}"));
     store.set_many(keys().map(|key| (key.clone(), key))).unwrap();
     store.remove("key7").unwrap();
+
     for turn in 0..5 {
         store.add_server(&format!("node{}", turn + 1)).unwrap();
         assert!(store.remove_server(&format!("node{turn}")).unwrap());
@@ -292,6 +307,7 @@ fn key_placement_matches_ring() {
     let store = store_with(5);
     let keys: Vec<String> = (0..500).map(|i| format!("key{i}")).collect();
     store.set_many(keys.iter().map(|key| (key, "x"))).unwrap();
+
     for server in store.servers() {
         let mut expected: Vec<Vec<u8>> = keys
             .iter()
@@ -301,11 +317,13 @@ fn key_placement_matches_ring() {
         expected.sort();
         assert_eq!(store.keys_for_server(&server).unwrap(), expected);
     }
+
     for key in &keys {
         let servers = store.servers_for_key(key).unwrap();
         assert_eq!(servers.len(), 3);
         assert_eq!(store.server_for_key(key).unwrap(), servers[0]);
     }
+
     let error = store.keys_for_server("node9").unwrap_err();
     assert_eq!(error.code(), "KV-E133");
     assert!(
@@ -321,6 +339,7 @@ fn join_moves_keys_only_to_new_server() {
     store.set_many(keys.iter().map(|key| (key, "x"))).unwrap();
     let before: Vec<_> = keys.iter().map(|key| store.servers_for_key(key).unwrap()).collect();
     store.add_server("node5").unwrap();
+
     let mut gained = 0;
     for (key, before) in keys.iter().zip(before) {
         let after = store.servers_for_key(key).unwrap();
@@ -329,6 +348,7 @@ fn join_moves_keys_only_to_new_server() {
         gained += new.len();
     }
     assert_eq!(store.keys_for_server("node5").unwrap().len(), gained);
+
     let share = gained as f64 / 30_000.0;
     assert!((0.1..0.3).contains(&share), "its share is about a fifth, not {share}");
     assert_eq!(store.stats().copies, 30_000, "the others dropped what they gave");
@@ -378,6 +398,7 @@ fn stats_add_up() {
             .map(|server| server.cache_hits + server.cache_misses)
             .sum::<u64>()
     };
+
     let before = reads(&store);
     for i in 1..200 {
         store.get(format!("key{i}")).unwrap();
@@ -387,6 +408,7 @@ fn stats_add_up() {
         199,
         "a quorum read asks one server for the value, the other for its stamp"
     );
+
     let stats = store.stats();
     assert_eq!((stats.keys, stats.copies), (199, 597));
     assert_eq!(stats.servers.iter().map(|server| server.keys).sum::<u64>(), 597);
@@ -437,13 +459,16 @@ fn clear_data_keeps_servers_unlike_clear() {
     assert_eq!((store.len(), store.server_count()), (0, 3));
     assert_eq!(store.get("key1").unwrap(), None);
     assert!(!store.remove("key1").unwrap());
+
     store.set("key1", "y").unwrap();
     assert_eq!((store.get("key1").unwrap().as_deref(), store.len()), (Some(&b"y"[..]), 1));
+
     store.clear().unwrap();
     assert_eq!((store.len(), store.server_count()), (0, 0));
     assert_eq!(code(store.get("key1")), "KV-E135");
     assert!(store.add_server("node1").unwrap());
     assert_eq!(store.get("key1").unwrap(), None);
+
     store.set("key1", "z").unwrap();
     assert_eq!(store.get("key1").unwrap().as_deref(), Some(&b"z"[..]));
 }

@@ -49,6 +49,7 @@ fn ignored_step_aborts_the_transaction() {
         ("'set a' failed (KV-E131)", |txn| on_another_thread(|| txn.set("a", "too large").err())),
     ];
     let store = store();
+
     for (named, step) in steps {
         let mut cause = None;
         let result = store.transaction(|txn| {
@@ -70,6 +71,7 @@ fn ignored_step_aborts_the_transaction() {
 fn later_steps_name_the_first_failure() {
     let store = store();
     let mut later = Vec::new();
+
     let result = store.transaction(|txn| {
         let _ = txn.increment("text", 1);
         later.extend([txn.get("text").err(), txn.set("", "").err(), store.get("text").err()]);
@@ -167,6 +169,7 @@ fn every_method_is_refused_or_allowed() {
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.is_file());
+
     let mut methods = Vec::new();
     for file in files.chain([format!("{directory}.rs").into()]) {
         let source = std::fs::read_to_string(file).unwrap();
@@ -177,6 +180,7 @@ fn every_method_is_refused_or_allowed() {
             );
         }
     }
+
     let mut listed: Vec<&str> =
         [REFUSED, REFUSED_LATER, ALLOWED].concat().iter().map(|(name, _)| *name).collect();
     methods.sort();
@@ -236,6 +240,7 @@ fn earlier_iterator_is_refused_and_loses_no_key() {
     store.set_many([("a", "1"), ("b", "2")]).unwrap();
     let mut iter = store.iter();
     iter.next().unwrap().unwrap();
+
     for expected in [vec![ErrorKind::InClosure], vec![]] {
         let result = store.transaction(|_| {
             assert_eq!(
@@ -246,6 +251,7 @@ fn earlier_iterator_is_refused_and_loses_no_key() {
         });
         assert_eq!(result.unwrap_err().code(), "KV-E141");
     }
+
     assert_eq!(iter.map(Result::unwrap).count(), 2);
 }
 
@@ -324,6 +330,7 @@ fn error_is_converted_without_a_lock() {
 #[test]
 fn slow_closure_gets_past_a_quick_writer() {
     type Write = fn(&KeyValueStore, u8) -> Option<Error>;
+
     let writes: [Write; 5] = [
         |store, turn| store.set("busy", [turn]).err(),
         |store, turn| store.set_many([("busy", [turn])]).err(),
@@ -369,6 +376,7 @@ fn closure_that_waits_for_a_writer_gives_up() {
         *writes += 1;
         assert_eq!(store.increment("busy", 1).unwrap(), *writes);
     };
+
     let result = store.transaction(|txn| {
         txn.increment("busy", 100)?;
         on_another_thread(write);
@@ -379,6 +387,7 @@ fn closure_that_waits_for_a_writer_gives_up() {
         (error.code(), error.kind(), error.is_indeterminate()),
         ("KV-E203", ErrorKind::Conflict, false)
     );
+
     write();
     assert!(store.exists("text").unwrap());
 }

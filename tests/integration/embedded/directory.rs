@@ -63,19 +63,25 @@ fn directories_follow_server_changes() {
     let path = directory.path().join("made/here");
     let store = open(&path);
     assert_eq!(names(&path), ["FORMAT", "LOCK"]);
+
     store.add_server("node1").unwrap();
     store.add_server("node2").unwrap();
     store.set("apple", "red").unwrap();
     assert_eq!(names(&path), ["FORMAT", "LOCK", "node1", "node2"]);
+
     store.remove_server("node1").unwrap();
     assert_eq!(names(&path), ["FORMAT", "LOCK", "node2"]);
+
     store.add_server("node1").unwrap();
     assert_eq!(store.get("apple").unwrap().as_deref(), Some(&b"red"[..]));
+
     store.clear().unwrap();
     assert_eq!(names(&path), ["FORMAT", "LOCK"]);
+
     drop(store);
     let store = open(&path);
     assert_eq!((store.server_count(), store.len()), (0, 0));
+
     store.add_server("node1").unwrap();
     assert!(store.is_empty());
 }
@@ -104,13 +110,16 @@ fn open_store_locks_directory() {
     let second = KeyValueStore::builder().directory(directory.path()).build();
     let error = second.unwrap_err();
     assert_eq!(error.code(), "KV-E110");
+
     if cfg!(unix) {
         let holder = format!("in use by process {};", std::process::id());
         assert!(error.to_string().contains(&holder), "{error}");
     }
+
     let clone = store.clone();
     drop(store);
     assert_eq!(code(KeyValueStore::builder().directory(directory.path()).build()), "KV-E110");
+
     drop(clone);
     assert_eq!(open(directory.path()).server_count(), 1);
 }
@@ -120,16 +129,19 @@ fn directory_keeps_vnodes_and_replicas() {
     let directory = tempfile::tempdir().unwrap();
     let builder = || KeyValueStore::builder().directory(directory.path());
     let store = builder().vnodes(8).replicas(2).build().unwrap();
+
     store.add_server("node1").unwrap();
     drop(store);
     assert_eq!(code(builder().vnodes(9).build()), "KV-E140");
     assert_eq!(code(builder().replicas(3).build()), "KV-E140");
+
     let store = builder().build().unwrap();
     for label in ["node2", "node3"] {
         store.add_server(label).unwrap();
     }
     assert_eq!(store.servers_for_key("apple").unwrap().len(), 2);
     assert!(store.stats().servers.iter().all(|server| server.vnodes == 8));
+
     drop(store);
     builder().vnodes(8).replicas(2).build().unwrap();
 }
@@ -171,6 +183,7 @@ fn damaged_log_is_refused_and_unchanged() {
     let segment = fs::read_dir(&node).unwrap().next().unwrap().unwrap().path();
     let whole = fs::read(&segment).unwrap();
     let last = whole.windows(8).rposition(|bytes| bytes == b"the last").unwrap();
+
     // Dropping the store left word that all before was synced, so the last write cannot be taken
     // for a torn tail.
     for damage in [whole.len() / 2, last] {
@@ -182,6 +195,7 @@ fn damaged_log_is_refused_and_unchanged() {
         assert!(error.to_string().contains("node1/"), "{error}");
         assert_eq!(fs::read(&segment).unwrap(), bytes);
     }
+
     fs::write(&segment, &whole).unwrap();
     assert_eq!(open(directory.path()).len(), 101);
 }
@@ -198,10 +212,13 @@ fn wiped_log_is_refused_until_restored() {
     let node = directory.path().join("node3");
     let kept = directory.path().join("node3").join("00000000000000000001.wal");
     let bytes = fs::read(&kept).unwrap();
+
     fs::remove_file(&kept).unwrap();
     assert_eq!(code(KeyValueStore::builder().directory(directory.path()).build()), "KV-E102");
+
     fs::remove_dir_all(&node).unwrap();
     assert_eq!(code(KeyValueStore::builder().directory(directory.path()).build()), "KV-E102");
+
     fs::create_dir_all(&node).unwrap();
     fs::write(&kept, bytes).unwrap();
     assert_eq!(open(directory.path()).get("key").unwrap(), Some(b"x".to_vec()));
@@ -229,6 +246,7 @@ fn recover_prefix_restores_from_replicas() {
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();
     }
+
     store.set_many((0..100).map(|i| (format!("key{i}"), "x"))).unwrap();
     drop(store);
     let node = directory.path().join("node2");
@@ -237,8 +255,10 @@ fn recover_prefix_restores_from_replicas() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&segment, &bytes).unwrap();
+
     let builder = || KeyValueStore::builder().directory(directory.path());
     assert_eq!(code(builder().recover_prefix(false).build()), "KV-E101");
+
     let store = builder().recover_prefix(true).build().unwrap();
     let [aside, merged] = &store.recovery_notes()[..] else {
         panic!("{:?}", store.recovery_notes())
@@ -247,6 +267,7 @@ fn recover_prefix_restores_from_replicas() {
     assert_eq!(merged, "note: the lost writes of node2 were restored from the other replicas");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
     assert_eq!(fs::read(node.join("00000000000000000001.wal.damaged-1")).unwrap(), bytes);
+
     drop(store);
     assert!(open(directory.path()).recovery_notes().is_empty());
 }
@@ -263,6 +284,7 @@ fn damaged_log_of_only_server_is_kept() {
     bytes[20] ^= 1;
     fs::write(&segment, &bytes).unwrap();
     let aside = directory.path().join("node1/00000000000000000001.wal.damaged-1");
+
     for _ in 0..2 {
         let opened =
             KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
@@ -313,6 +335,7 @@ fn open_moves_leftover_directory_aside() {
     drop(store);
     std::fs::create_dir(path.join("b")).unwrap();
     std::fs::write(path.join("b").join(log), &backup).unwrap();
+
     let store = open();
     assert_eq!(store.servers(), ["a"]);
     assert!(
@@ -359,16 +382,19 @@ fn server_from_diverged_copy_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let (mine, copy) = (directory.path().join("mine"), directory.path().join("copy"));
     let store = open(&mine);
+
     ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
     store.set("apple", "red").unwrap();
     drop(store);
     assert!(
         std::process::Command::new("cp").arg("-r").args([&mine, &copy]).status().unwrap().success()
     );
+
     let store = open(&copy);
     store.add_server("d").unwrap();
     store.set("apple", "green").unwrap();
     drop(store);
+
     for server in ["d", "b"] {
         let _ = fs::remove_dir_all(mine.join(server));
         fs::rename(copy.join(server), mine.join(server)).unwrap();
@@ -376,6 +402,7 @@ fn server_from_diverged_copy_is_refused() {
         assert!(error.to_string().starts_with(&format!("KV-E105 the log of {server} ")), "{error}");
         fs::remove_dir_all(mine.join(server)).unwrap();
     }
+
     let store = KeyValueStore::builder().directory(&mine).recover_prefix(true).build().unwrap();
     assert_eq!(store.get("apple").unwrap().unwrap(), b"red");
     assert!(!mine.join("_CLOSED").exists(), "after a crash the logs may be ahead");
@@ -392,12 +419,14 @@ fn server_from_backup_is_rebuilt() {
     let backup = fs::read(&log).unwrap();
     open(directory.path()).set("apple", "new").unwrap();
     fs::write(&log, backup).unwrap();
+
     let store = open(directory.path());
     assert!(
         store.recovery_notes().iter().any(|note| note.contains("log of b was rolled back")),
         "{:?}",
         store.recovery_notes()
     );
+
     drop(store);
     assert!(fs::read(&log).unwrap().windows(3).any(|bytes| bytes == b"new"));
     assert!(open(directory.path()).recovery_notes().is_empty());

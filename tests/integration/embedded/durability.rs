@@ -75,6 +75,7 @@ fn put_is_logged_before_ack() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path(), level);
         let mut logs = Logs::default();
+
         for write in 0..WRITES {
             store.set(format!("key{}", write % 100), value(0, write)).unwrap();
             let holders = logs.holders(directory.path(), &[value(0, write)]);
@@ -92,6 +93,7 @@ fn put_is_logged_before_ack() {
 fn concurrent_puts_are_logged_before_ack() {
     let directory = tempfile::tempdir().unwrap();
     let store = store(directory.path(), Level::Quorum);
+
     thread::scope(|scope| {
         for thread in 0..THREADS {
             let (store, directory) = (&store, directory.path());
@@ -119,6 +121,7 @@ fn concurrent_puts_are_logged_before_ack() {
 fn batches_and_deletes_are_logged_before_ack() {
     let directory = tempfile::tempdir().unwrap();
     let store = store(directory.path(), Level::Quorum);
+
     let mut logs = Logs::default();
     for batch in 0..20 {
         let values: Vec<String> = (0..64).map(|write| value(batch, write)).collect();
@@ -126,6 +129,7 @@ fn batches_and_deletes_are_logged_before_ack() {
         let holders = logs.holders(directory.path(), &values);
         assert!(holders.iter().all(|count| *count >= 2), "batch {batch}: {holders:?}");
     }
+
     // A tombstone has no value: it is known by its key.
     for write in 0..64 {
         let key = format!("key of {}", value(3, write));

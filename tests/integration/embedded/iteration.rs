@@ -17,6 +17,7 @@ fn scan_yields_stable_keys_exactly_once() {
         (0..2_500_u32).map(|key| (name("stays", key), name("", key))).collect();
     store.set_many(&staying).unwrap();
     let (done, changes) = (AtomicBool::new(false), AtomicU64::new(0));
+
     thread::scope(|scope| {
         scope.spawn(|| {
             for turn in 0_u64.. {
@@ -60,6 +61,7 @@ fn len_is_exact_during_ring_changes() {
     store.add_server("node0").unwrap();
     store.set_many((0..KEYS).map(|key| (name("key", key), "x"))).unwrap();
     let done = AtomicBool::new(false);
+
     thread::scope(|scope| {
         // So many that one often waits in the middle of a count, while keys move.
         for _ in 0..16 {
@@ -91,12 +93,14 @@ fn iterator_outlives_store_handle() {
 fn iterator_yields_current_values() {
     let store = KeyValueStore::new();
     assert_eq!(store.iter().count(), 0, "without a server there is no key");
+
     store.add_server("node1").unwrap();
     store.set_many((0..3_000).map(|key| (name("key", key), "old"))).unwrap();
     store.remove(name("key", 0)).unwrap();
     let mut walk = store.iter();
     let first = walk.next().unwrap().unwrap();
     assert_eq!(first.1, b"old");
+
     // Whatever a page holds already, a value is as it is when it is given, and a key that has gone
     // is not.
     store.set_many((0..1_500).map(|key| (name("key", key), "new"))).unwrap();
@@ -104,6 +108,7 @@ fn iterator_yields_current_values() {
     let rest: Vec<_> = walk.map(Result::unwrap).collect();
     assert!(rest.iter().all(|(_, value)| value == b"new"));
     assert!((1_498..=1_500).contains(&rest.len()), "{}", rest.len());
+
     let keys: Vec<Vec<u8>> = store.iter().map(|pair| pair.unwrap().0).collect();
     let again: Vec<Vec<u8>> = store.iter().map(|pair| pair.unwrap().0).collect();
     assert_eq!(keys, again, "the order is the ring's");

@@ -25,6 +25,7 @@ const ACKNOWLEDGED: &str = "acknowledged ";
 fn acknowledged_writes_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let cities = cities();
+
     // Of each key the last load whose write was acknowledged.
     let mut acknowledged = BTreeMap::<&str, u64>::new();
     let mut rng = Rng::from_seed(20);
@@ -49,6 +50,7 @@ fn acknowledged_writes_survive_kill() {
             assert!(of <= round, "{key} is of load {of}, not {least:?} to {round}");
         }
     }
+
     assert!(acknowledged.len() > cities.len() / 2, "the loads came far enough to prove something");
 }
 

@@ -32,6 +32,7 @@ fn concurrent_removes_have_one_winner() {
     let keys = || (0..100).map(|key| format!("key{key}"));
     let one_by_one = || keys().filter(|key| store.remove(key).unwrap()).count();
     let together = || store.remove_many(keys()).unwrap();
+
     for _ in 0..20 {
         store.set_many(keys().map(|key| (key, "x"))).unwrap();
         let start = Barrier::new(4);
@@ -66,6 +67,7 @@ fn concurrent_ring_changes_are_serialized() {
         });
         changed.into_inner()
     };
+
     assert_eq!(
         count(&|_| store.add_server("new").unwrap()),
         1,
@@ -75,6 +77,7 @@ fn concurrent_ring_changes_are_serialized() {
     assert_eq!(count(&|thread| store.remove_server(&format!("new{thread}")).unwrap()), 8);
     assert_eq!(count(&|_| store.remove_server("new").unwrap()), 1);
     assert_eq!((store.len(), store.server_count()), (1_000, 4));
+
     count(&|thread| if thread % 2 == 0 { store.clear_data() } else { store.clear() }.is_ok());
     assert_eq!((store.len(), store.server_count()), (0, 0));
 }
@@ -84,6 +87,7 @@ fn try_calls_fail_during_ring_change() {
     let store = store();
     store.set_many((0..5_000).map(|key| (format!("key{key}"), "x"))).unwrap();
     let done = AtomicBool::new(false);
+
     thread::scope(|scope| {
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
@@ -98,6 +102,7 @@ fn try_calls_fail_during_ring_change() {
         }
         done.store(true, Ordering::Relaxed);
     });
+
     assert_eq!(store.len(), 5_000);
 }
 
@@ -106,12 +111,14 @@ fn try_calls_fail_during_ring_change() {
 #[test]
 fn removing_last_server_never_loses_writes() {
     let (mut removed, mut kept) = (0, 0);
+
     // Until both have happened several times: no timing decides.
     for round in 0.. {
         let store = KeyValueStore::builder().vnodes(1).build().unwrap();
         store.add_server("node1").unwrap();
         store.set("gone", "x").unwrap();
         store.remove("gone").unwrap();
+
         let (ended, start) = (AtomicBool::new(false), Barrier::new(3));
         let (removal, written, missed) = thread::scope(|scope| {
             let reader = scope.spawn(|| {
@@ -130,12 +137,14 @@ fn removing_last_server_never_loses_writes() {
                     _ => store.set("other", "x").and_then(|()| store.remove("other")).map(|_| ()),
                 }
             });
+
             start.wait();
             let removal = store.remove_server("node1");
             let written = writer.join().unwrap();
             ended.store(true, Ordering::Relaxed);
             (removal, written, reader.join().unwrap())
         });
+
         match &removal {
             Ok(true) => {
                 removed += 1;
@@ -150,6 +159,7 @@ fn removing_last_server_never_loses_writes() {
                 assert_eq!(store.len(), [1, 300, 0][round % 3]);
             }
         }
+
         if removed >= 20 && kept >= 20 {
             break;
         }
@@ -161,6 +171,7 @@ fn removing_last_server_never_loses_writes() {
 fn writes_succeed_during_clear_data() {
     let store = store();
     let (writes, done) = (AtomicU64::new(0), AtomicBool::new(false));
+
     thread::scope(|scope| {
         for thread in 0..THREADS {
             let (store, writes, done) = (&store, &writes, &done);
@@ -188,6 +199,7 @@ fn writes_succeed_during_clear_data() {
         }
         done.store(true, Ordering::Relaxed);
     });
+
     store.set("key0", "after").unwrap();
     assert_eq!(store.get("key0").unwrap().as_deref(), Some(&b"after"[..]));
 }

@@ -62,6 +62,7 @@ fn audit(store: &KeyValueStore) -> (i64, i64) {
 fn sum_is_right_among_threads_and_ring_changes() {
     let store = with_servers(KeyValueStore::new());
     let is_over = AtomicBool::new(false);
+
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
@@ -82,6 +83,7 @@ fn sum_is_right_among_threads_and_ring_changes() {
         is_over.store(true, Ordering::Relaxed);
         assert!(results.iter().all(Result::is_ok));
     });
+
     assert_eq!((audit(&store), store.len()), ((0, 4 * 200 * 2), ACCOUNTS as usize + 1));
 }
 
@@ -92,6 +94,7 @@ fn plain_gets_see_no_half_commit() {
     let get = |key: &str| {
         store.get(key).unwrap().map_or(0, |value| u32::from_be_bytes(value.try_into().unwrap()))
     };
+
     thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for turn in 1..=1_000_u32 {
@@ -173,6 +176,7 @@ fn steps_read_and_keep_a_ttl() {
         Ok::<_, Error>(())
     };
     store.transaction(body).unwrap();
+
     for (key, has_ttl) in
         [("counted", true), ("kept", true), ("replaced", false), ("absent", false), ("new", true)]
     {
@@ -202,6 +206,7 @@ fn exists_and_increment_see_earlier_steps() {
 fn clear_keeps_all_of_a_commit_or_nothing() {
     let store = with_servers(KeyValueStore::builder().vnodes(2).build().unwrap());
     const KEYS: usize = 30;
+
     for round in 0..20 {
         let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
         let before = log_bytes();

@@ -16,6 +16,7 @@ fn updates_are_atomic_during_ring_changes() {
     const EACH: u64 = 10_000;
     let store = store();
     let (done, changes) = (AtomicBool::new(false), AtomicU64::new(0));
+
     thread::scope(|scope| {
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
@@ -33,6 +34,7 @@ fn updates_are_atomic_during_ring_changes() {
         workers.into_iter().for_each(|worker| worker.join().unwrap());
         done.store(true, Ordering::Relaxed);
     });
+
     assert!(changes.into_inner() > 0);
     assert_eq!(store.increment("count", 0).unwrap(), (THREADS * EACH) as i64);
 }
@@ -60,6 +62,7 @@ fn add_one(store: &KeyValueStore, way: u64) {
 fn concurrent_set_if_absent_has_one_winner() {
     let store = store();
     let set = AtomicU64::new(0);
+
     thread::scope(|scope| {
         for thread in 0..THREADS {
             let (store, set) = (&store, &set);
@@ -76,6 +79,7 @@ fn concurrent_set_if_absent_has_one_winner() {
             });
         }
     });
+
     assert_eq!(set.into_inner(), 200);
 }
 
@@ -135,6 +139,7 @@ fn removes_write_tombstone_at_consistency_one() {
         store.add_server(label).unwrap();
     }
     let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
+
     for remove in [
         &(|| assert!(!store.remove("apple").unwrap())) as &dyn Fn(),
         &|| assert_eq!(store.update("apple", |_| None).unwrap(), None),

@@ -170,6 +170,7 @@ fn dump_pairs_each_value_with_its_own_ttl() {
     let mut writer = TcpStream::connect(server.url.trim_start_matches("redis://")).unwrap();
     writer.write_all(b"CLIENT REPLY OFF\r\n").unwrap();
     let dumps: Vec<_> = (0..100).map(|number| format!("dump {number}.tsv")).collect();
+
     std::thread::scope(|scope| {
         let dumping = scope.spawn(|| server.run(&dumps.join("; ")));
         for write in ["SET a timed EX 1000\r\n", "SET a kept\r\n"]
@@ -180,6 +181,7 @@ fn dump_pairs_each_value_with_its_own_ttl() {
             writer.write_all(write.as_bytes()).unwrap();
         }
     });
+
     for number in 0..100 {
         let line = fs::read_to_string(server.folder.path().join(format!("{number}.tsv"))).unwrap();
         assert_eq!(line.contains("timed"), line.contains("ttl="), "{line}");
@@ -202,6 +204,7 @@ fn last_line_wins_only_on_new_keys() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn password_comes_from_the_environment() {
     let server = Server::start("redis", "redis-server --port PORT --requirepass sesame");
+
     for (password, is_right) in [("", false), ("not-sesame", false), ("sesame", true)] {
         let mut command = kvsim(server.folder.path());
         command
@@ -216,6 +219,7 @@ fn password_comes_from_the_environment() {
         );
         assert!(!printed.contains("sesame"), "{printed}");
     }
+
     assert!(!fs::read_to_string(server.folder.path().join("h.edn")).unwrap().contains("sesame"));
 }
 
@@ -228,6 +232,7 @@ fn tls_needs_a_trusted_certificate() {
         "rediss",
         &format!("{CERTIFICATES} redis-server --port 0 --tls-port PORT {files}"),
     );
+
     let etcd = Server::etcd("etcds", "https", "--cert-file server.crt --key-file server.key");
     for server in [redis, etcd] {
         let run = |authority| {

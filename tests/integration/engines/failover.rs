@@ -90,6 +90,7 @@ fn figures(run: &Run) -> [u64; 3] {
 fn guide_shows_the_table_of_the_example() {
     let arguments = ["run", "examples/lost_write.kvsim", "--engine", "sim,valkey,etcd"];
     let printed = text(&kvsim(Path::new(ROOT)).args(arguments).output().unwrap().stdout);
+
     // The versions depend on the machine's packages.
     let rows = |text: &str| -> Vec<String> {
         let (_, table) = text.split_once("\nengine  version").unwrap();
@@ -98,6 +99,7 @@ fn guide_shows_the_table_of_the_example() {
         };
         table.lines().skip(1).take(3).map(row).collect()
     };
+
     assert_eq!(
         rows(&printed),
         ["sim 2 0 0 1 0 yes", "valkey 2 0 1 0 2 no", "etcd 1 1 0 0 0 yes"],

@@ -76,10 +76,12 @@ fn refused_line_names_the_later_ones() {
     server.cli("ACL SETUSER app on nopass ~app:* +@all");
     fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n")
         .unwrap();
+
     let run = server.run_as("app", "load a.tsv --overwrite; save h.jsonl");
     run.assert_advises(
         "line 2 of a.tsv (1 key was loaded, and lines up to 3 may have been loaded)",
     );
+
     let history = fs::read_to_string(server.folder.path().join("h.jsonl")).unwrap();
     assert_eq!(
         [history.matches("\"ok\"").count(), history.matches("\"fail\"").count()],

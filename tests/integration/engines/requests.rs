@@ -14,6 +14,7 @@ fn load_fails_if_every_request_is_denied() {
         "redis-server --port PORT --user default on nopass '~*' +@all -@string",
     );
     let clients = "clients 2 --workload ycsb-load --keys 2";
+
     // The report comes with the end of the session, inside a command, or behind one.
     for script in
         [clients, &format!("{clients}; check"), &format!("{clients}; advance 1s"), "benchmark 2"]
@@ -70,6 +71,7 @@ fn benchmark_command_measures_an_engine() {
         "--timeout",
         PATIENT,
     ];
+
     let run = Run::from_command(kvsim(&std::env::temp_dir()).args(arguments));
     assert!(run.last("benchmark")["answer"].as_str().unwrap().starts_with("kvsim "));
     assert_eq!(run.last("benchmark")["rows"][0]["errors"], 0);
@@ -93,6 +95,7 @@ fn benchmark_command_is_a_guest() {
         ];
         Run::from_command(kvsim(server.folder.path()).args(arguments))
     };
+
     assert_eq!(run("1KB").codes(), ["KV-E124"]);
     assert_eq!((&run("1MB").last("benchmark")["ok"], server.count()), (&json!(true), 0));
 }

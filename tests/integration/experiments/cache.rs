@@ -49,6 +49,7 @@ fn reads_are_slower_without_a_cache() {
                 let commands = "fill 10; clients --rate 1000 --mix 100/0; advance 2s";
                 Session::run(seed, &flags, commands).operation("get", "mean_us")
             });
+
             assert_near(uncached - cached, miss_us, percent);
         }
     }

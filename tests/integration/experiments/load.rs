@@ -81,6 +81,7 @@ fn hedged_reads_shorten_the_tail() {
                     );
                     Session::run(seed, &flags, &commands)
                 });
+
                 for percentile in ["p95_us", "p99_us"] {
                     let before = unhedged.operation("get", percentile);
                     let after = hedged.operation("get", percentile);

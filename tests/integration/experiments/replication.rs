@@ -50,6 +50,7 @@ fn quorum_hides_one_slow_replica() {
                 });
                 slow / healthy
             });
+
             assert!(quorum < 1.5, "{quorum} and {all} times as slow");
             assert!(all > factor / 3.0, "{quorum} and {all} times as slow");
         }

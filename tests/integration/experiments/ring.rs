@@ -57,6 +57,7 @@ fn join_reports_what_the_new_node_holds() {
             {
                 let commands = format!("fill 300; {disturbance}; addnode new{seed}; stats");
                 let session = Session::run(seed, &format!("--nodes {nodes}"), &commands);
+
                 let join = session.last("addnode");
                 let stats = session.last("stats");
                 let joiner = find(&stats["nodes"], "id", &format!("new{seed}"));

@@ -30,6 +30,7 @@ fn join_ends_an_overload() {
                  addnode node4; advance 60s; clients stop"
             );
             let session = Session::run(seed, &format!("--capacity {capacity}"), &commands);
+
             // `clients stop` cuts the last interval short.
             let [_, _, before, .., after, _] = list(&session.report()["intervals"]) else {
                 panic!("{}", session.report())

@@ -228,10 +228,12 @@ fn requests_are_routed_to_primary() {
         b"SET username Alice\nGET username; GET k\nget username -q\n# nothing\nDEL username\nEXIT\n\
           put never 1\n";
     piped.stdin.take().unwrap().write_all(lines).unwrap();
+
     let output = piped.wait_with_output().unwrap();
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
+
     // A quorum is two nodes, and the third may have responded by then.
     assert!(lines[1].starts_with(&format!("Stored on {node}")), "{said}");
     assert!(lines[1].contains(" and "), "{said}");
@@ -242,6 +244,7 @@ fn requests_are_routed_to_primary() {
     assert!(lines[3].contains(" and "), "{said}");
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
+
     let opening = cli::text(&output.stderr);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
@@ -253,6 +256,7 @@ fn requests_are_routed_to_primary() {
     );
     assert!(opening.trim_end().lines().count() == 1, "{opening}");
     assert_eq!(output.status.code(), Some(0));
+
     // Any one of them leads to the others.
     assert_eq!(primary(&nodes[2..], "username", &[]), node);
 }
@@ -265,6 +269,7 @@ fn json_matches_prompt_fields() {
     let node = primary(&nodes, "apple", &[]);
     let commands = "put apple \"\\xff\"; get apple; get pear; exists apple; mput a 1 b 2; \
                     mget a nothing; count; keys";
+
     let answers = json(&nodes, commands, &[]);
     for answer in &answers[..3] {
         let fields = cli::fields(answer);
@@ -274,6 +279,7 @@ fn json_matches_prompt_fields() {
         }
         assert!(!fields.contains(&"virtual_us"), "{answer}");
     }
+
     assert_eq!(
         (&answers[0]["node"], &answers[0]["primary"], &answers[0]["needed"]),
         (&node.as_str().into(), &node.as_str().into(), &2.into())
@@ -304,17 +310,20 @@ fn simulator_only_commands_suggest_alternatives() {
         "addnode x; kill 1; explain get a; clear --data; help kill; help; put a 1",
         &[],
     );
+
     let said = cli::text(&output.stderr);
     assert!(said.contains("KV-E147"), "{said}");
     assert!(said.contains("kvsim node PORT --join HOST:PORT"), "{said}");
     assert!(said.contains("kill -9"), "{said}");
     assert!(said.contains("KV-E401"), "{said}");
+
     let answers = cli::text(&output.stdout);
     let instead = "needs a simulated cluster.\nhint: kill the node's process with `kill -9 PID`";
     assert!(answers.contains(instead), "{answers}");
     assert!(answers.contains("Simulated only: cache, log, addnode, kill, restart, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
+
     let output = run(&nodes, "frobnicate; put a 1", &["--bail", "--format", "json"]);
     assert_eq!((cli::text(&output.stdout).as_str(), output.status.code()), ("", Some(1)));
     assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E401");
@@ -383,6 +392,7 @@ fn client_fails_over_from_killed_primary() {
     let victim = *nodes.iter().find(|known| known.port.to_string() == node).unwrap();
     let mut talk = Talk::start(&nodes, &[]);
     assert_eq!(talk.ask("put username Alice")["node"], *node);
+
     world.kill(victim);
     for value in ["Bob", "Carol"] {
         let put = talk.ask(&format!("put username {value}"));
@@ -391,12 +401,14 @@ fn client_fails_over_from_killed_primary() {
         assert!(put["primary"] == *node, "{put}");
         assert_eq!(talk.ask("get username")["value"], value);
     }
+
     let listed = talk.ask("nodes");
     let down: Vec<&Json> =
         listed["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "down").collect();
     assert!(down.len() == 1, "{listed}");
     assert!(down[0]["id"] == *node, "{listed}");
     assert_eq!(talk.ask("count")["count"], 1);
+
     world.restart(victim);
     world.until("it is asked again", || (talk.ask("get username")["node"] == *node).then_some(()));
     let (said, code) = talk.end();
@@ -460,6 +472,7 @@ fn client_shards_over_independent_nodes() {
     let mut world = World::new();
     let nodes: Vec<Node> = (0..3).flat_map(|_| world.cluster(1)).collect();
     let reversed: Vec<Node> = nodes.iter().rev().copied().collect();
+
     let keys: Vec<String> = nodes
         .iter()
         .map(|node| {
@@ -477,18 +490,22 @@ fn client_shards_over_independent_nodes() {
         assert_eq!(put["replicas"].as_array().unwrap().len(), 1, "{put}");
         assert_eq!(json(&reversed, &format!("get {key}"), &[])[0]["node"], *node.port.to_string());
     }
+
     // The steps of a refused transaction must not run one by one.
     let said = cli::text(&run(&nodes, "begin; put half 1; commit", &[]).stderr);
     assert!(said.contains("a transaction is not available on independent nodes"), "{said}");
     assert_eq!(json(&nodes, "count", &[])[0]["count"], 3);
+
     let refused = run(&nodes, "leader; members; repair; removenode x", &[]);
     assert_eq!(cli::text(&refused.stderr).matches("KV-E147").count(), 4, "{refused:?}");
+
     world.kill(nodes[1]);
     let output = run(
         &nodes,
         &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]),
         &[],
     );
+
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
     let (first, third) = (nodes[0].port, nodes[2].port);
     assert_eq!(answers.matches(&format!("Stored on {first} in ")).count(), 2, "{answers}");
@@ -507,12 +524,15 @@ fn client_shards_over_independent_nodes() {
         )),
         "{said}"
     );
+
     let hint = format!("use one node alone with `kvsim client --peers {}`\n", nodes[0].address());
     assert!(said.contains(&hint), "{said}");
+
     let alone = run(&nodes[..1], &format!("get {}", keys[1]), &[]);
     assert!(alone.status.success(), "{alone:?}");
     assert!(cli::text(&alone.stderr).contains("(1 replica,"), "{alone:?}");
     assert_eq!(output.status.code(), Some(1));
+
     let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
     assert_eq!(cli::text(&cleared.stdout), "Deleted 2 keys.\n0 keys\n");
 }
@@ -525,6 +545,7 @@ fn admin_commands_work_on_live_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).display().to_string();
     std::fs::write(folder.path().join("in.tsv"), "a\t1\nb\t2\nc\t3\n").unwrap();
+
     let commands = format!("load {}; dump {}", file("in.tsv"), file("out.tsv"));
     let answers = json(&nodes, &commands, &[]);
     assert!(answers[0]["keys"] == 3, "{answers:?}");
@@ -534,6 +555,7 @@ fn admin_commands_work_on_live_cluster() {
         std::fs::read_to_string(folder.path().join("out.tsv")).unwrap(),
         "a\t1\nb\t2\nc\t3\n"
     );
+
     let looks = format!(
         "stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair",
         labels[0]
@@ -542,6 +564,7 @@ fn admin_commands_work_on_live_cluster() {
     assert_eq!(answers.len(), 7, "{answers:?}");
     assert!(answers[0]["keys"] == 3, "{}", answers[0]);
     assert!(answers[0]["nodes"][2]["id"] == *labels[2], "{}", answers[0]);
+
     let listed = &answers[1]["nodes"];
     assert!(listed[0]["state"] == "up", "{listed}");
     assert!(listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
@@ -552,12 +575,14 @@ fn admin_commands_work_on_live_cluster() {
     assert_eq!(answers[5]["voters"].as_array().unwrap().len(), 3, "{}", answers[5]);
     assert!(answers[6]["repaired"] == 0, "{}", answers[6]);
     assert!(answers[6]["digests"].is_u64(), "{}", answers[6]);
+
     let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
     assert!(removed["ok"] == true, "{removed}");
     assert!(removed["nodes"][0] == *labels[2], "{removed}");
     assert!(removed["tokens"] == 128, "{removed}");
     assert!(removed["took_us"].is_u64(), "{removed}");
     assert!(removed["lost_keys"] == 0, "{removed}");
+
     world.await_exit(nodes[2]);
     world.await_members(nodes[0], 2);
     let answers = json(&nodes[..2], "count; clear --data --yes; count; removenode nobody", &[]);
@@ -583,10 +608,12 @@ fn live_removal_output_matches_simulator() {
             .map(str::to_owned)
             .collect()
     };
+
     let live = removal(run(&nodes, &commands, &[]));
     assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));
     assert!(live[1].contains(" of 360 copies ("), "{live:?}");
     assert!(live[1].ends_with("The ideal is 25.0%."), "{live:?}");
+
     let joins: String = nodes.iter().map(|node| format!("addnode {}; ", node.port)).collect();
     let simulated = cli::kvsim(&std::env::temp_dir())
         .args(["--nodes", "0", "-c", &(joins + &commands)])
@@ -602,16 +629,20 @@ fn hung_node_does_not_block_client() {
     let hung = *nodes.iter().find(|known| known.port.to_string() == node).unwrap();
     let mut talk = Talk::start(&nodes, &["--timeout", "2s"]);
     assert_eq!(talk.ask("put username Alice")["node"], *node);
+
     world.signal(hung, "STOP");
     assert_eq!(talk.ask("get username")["value"], "Alice");
+
     let (said, code) = talk.end();
     assert!(said.contains("did not respond, so node "), "{said}");
     assert!(code == Some(0), "{said}");
     world.signal(hung, "CONT");
+
     // Ctrl-C does not wait for it.
     let flags = ["--timeout", "60s"];
     let mut talk = Talk::start(&nodes, &flags);
     assert_eq!(talk.ask("where username")["replicas"][0], *node);
+
     world.signal(hung, "STOP");
     talk.send("get username");
     interrupt_once_it_waits(&talk.child);
@@ -651,6 +682,7 @@ fn interactive_prompt_works_on_live_nodes() {
                 .unwrap_or_else(|error| panic!("{text:?} does not come: {error}"));
         }
     };
+
     talk("", &["Connected to 3 nodes: ", "Try `put apple red`, `get apple`", "kvsim> "]);
     talk("SET username Alice\r", &[&format!("[{node}] PUT username = Alice"), "kvsim> "]);
     talk("ge\tuser\t\r", &["Alice", &format!("Read from {node}"), "kvsim> "]);
@@ -667,6 +699,7 @@ fn rejected_multi_node_commands_change_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
+
     for (leavers, code) in
         [([&*labels[1], &*labels[2]], "KV-E136"), ([&*labels[1], "nobody"], "KV-E133")]
     {
@@ -674,10 +707,12 @@ fn rejected_multi_node_commands_change_nothing() {
         assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");
         world.await_members(nodes[0], 3);
     }
+
     let mut alone = World::new();
     let peers: Vec<Node> = (0..3).map(|_| alone.cluster(1)[0]).collect();
     let keys: Vec<String> = (0..20).map(|number| format!("put k{number} v")).collect();
     assert!(run(&peers, &keys.join("; "), &[]).status.success());
+
     alone.kill(peers[1]);
     let left = |peers: &[Node]| json(peers, "count", &[])[0]["count"].clone();
     let before = left(&peers);
@@ -697,11 +732,13 @@ fn partial_repair_is_reported() {
     });
     world.kill(nodes[2]);
     let without = format!("{}, which did not respond or could not write", nodes[2].port);
+
     let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
     let (status, body) =
         world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
     assert!(status == 503, "{status} {body}");
     assert!(body.contains(&format!("skipped {without}")), "{status} {body}");
+
     world.until("the prompt shows the report", || {
         let report = cli::text(&run(&nodes[..1], "repair", &[]).stdout);
         report.contains(&format!("Skipped {without}")).then_some(())

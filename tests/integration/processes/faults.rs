@@ -35,6 +35,7 @@ fn history_is_linearizable_under_random_faults() {
     let time = Duration::from_secs(number("KVSIM_SECONDS").unwrap_or(120));
     println!("KVSIM_SEED={seed}");
     let streams = RngStreams::new(seed);
+
     let mut world = World::new();
     let links = Links::new();
     if links.is_none() {
@@ -45,11 +46,13 @@ fn history_is_linearizable_under_random_faults() {
     if world.room.is_none() {
         println!("skipped: small disks cannot be mounted here");
     }
+
     let nodes = world.cluster(3);
     miss_large_values(&mut world, &nodes);
     let clients = Clients::new(&nodes);
     let mut faults = Faults::new(&mut world, links, &nodes, &clients, streams.stream("faults"));
     let hot_keys = HotKeys::default();
+
     let mut calls = thread::scope(|scope| {
         for rng in (0..HOT_CLIENTS).map(|client| streams.stream(&format!("hot client {client}"))) {
             let any_node = |rng: &mut Rng| pick(&clients.nodes.lock().unwrap(), rng);
@@ -70,6 +73,7 @@ fn history_is_linearizable_under_random_faults() {
         drop(over);
         at_work.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<RecordedOp>>()
     });
+
     let nodes = faults.settle();
     calls.extend(clients.read_all(&nodes));
     let verdict = judge(&calls);
@@ -77,6 +81,7 @@ fn history_is_linearizable_under_random_faults() {
     for call in calls.iter().filter(|call| verdict.violated.contains(&call.key)) {
         println!("{call:?}");
     }
+
     assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
     hot_keys.judge(nodes[0]);
 }

@@ -75,14 +75,17 @@ fn forced_removal_ends_recovery() {
         let mut world = World::new();
         let nodes = crashed_cluster(&mut world);
         nodes[..survivors].iter().for_each(|node| world.restart(*node));
+
         let lost: Vec<_> = nodes[survivors..].iter().map(|node| node.port.to_string()).collect();
         let removal = format!("removenode {} --force", lost.join(" "));
         world.says(nodes[0], &removal);
+
         // It is refused until the nodes are declared dead.
         world.until("they are removed", || {
             client(nodes[0], &removal);
             (world::page(nodes[0], "ring")?["members"].as_array()?.len() == survivors).then_some(())
         });
+
         world.until("it serves", || get(nodes[0], "apple").filter(|value| value == "red"));
         world.until("it is healthy", || world::is_ready(nodes[0]).then_some(()));
     }
@@ -95,11 +98,13 @@ fn restore_without_intact_replica_reports_possible_loss() {
     {
         let mut world = World::new();
         let nodes = world.cluster(count);
+
         nodes.iter().for_each(|node| world.kill(*node));
         for node in &nodes {
             fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "")
                 .unwrap();
         }
+
         nodes.iter().for_each(|node| world.start_again(*node));
         // The leader says it, whichever node that is.
         let has_said = |node| world.says(node, "").contains(loss);

@@ -76,6 +76,7 @@ fn if_match_loses_no_update() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     assert_eq!(Http::to(node).ask_with("PUT", "/kv/n", "0", &[("If-None-Match", "*")]).status, 200);
+
     let increment = |http: &Http| {
         let read = http.get("n");
         let next = (read.body.parse::<u32>().unwrap() + 1).to_string();
@@ -83,6 +84,7 @@ fn if_match_loses_no_update() {
         assert!([200, 412].contains(&answer.status), "{answer:?}");
         answer.status == 200
     };
+
     thread::scope(|scope| {
         for http in [node; 4].map(Http::to) {
             scope.spawn(move || (0..10).for_each(|_| while !increment(&http) {}));
@@ -96,6 +98,7 @@ fn reads_see_acknowledged_increments() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     let acknowledged = &AtomicU64::new(0);
+
     thread::scope(|scope| {
         for http in [node; 3].map(Http::to) {
             scope.spawn(move || {
@@ -112,6 +115,7 @@ fn reads_see_acknowledged_increments() {
             });
         }
     });
+
     assert_eq!(Http::to(node).get("counter").body, "60");
 }
 
@@ -120,6 +124,7 @@ fn transaction_checks_reads_and_writes() {
     let mut world = World::new();
     let http = Http::to(world.cluster(1)[0]);
     http.put("ann", "100");
+
     let transfer = r#"{"if": [{"key": "ann", "value": "100"}, {"key": "bob", "exists": false}],
         "get": [{"key": "ann"}],
         "put": [{"key": "bob", "value": "100"}],
@@ -140,6 +145,7 @@ fn pages_list_each_key_once() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     let mut written = world.put_all(&[node], "k", 25);
+
     let mut listed = Vec::new();
     let mut after = String::new();
     loop {
@@ -154,6 +160,7 @@ fn pages_list_each_key_once() {
         let Some(next) = page["next"].as_str() else { break };
         after = format!("&after={next}");
     }
+
     listed.sort();
     written.sort();
     assert_eq!((listed.len(), listed), (25, written));

@@ -11,9 +11,11 @@ use super::world::{self, Client, Node, World};
 fn join_and_leave_under_load_fail_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
+
     // There is something to hand over.
     assert_eq!(world.put_all(&nodes, "old", 3_000).len(), 3_000);
     let (is_over, done) = (AtomicBool::new(false), AtomicU64::new(0));
+
     thread::scope(|scope| {
         let (is_over, done, staying) = (&is_over, &done, &nodes[..2]);
         let clients: Vec<_> = (0..CLIENTS)
@@ -21,6 +23,7 @@ fn join_and_leave_under_load_fail_nothing() {
             .collect();
         // Also where something fails: the clients are waited for.
         let over = Over(is_over);
+
         await_more(&world, done, 100);
         let before = done.load(Relaxed);
         let fourth = world.join(nodes[0]);
@@ -31,6 +34,7 @@ fn join_and_leave_under_load_fail_nothing() {
         let left = done.load(Relaxed);
         world.await_exit(nodes[2]);
         drop(over);
+
         let failed: Vec<String> =
             clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
         assert!(failed.is_empty(), "{failed:?}");
@@ -42,6 +46,7 @@ fn join_and_leave_under_load_fail_nothing() {
         assert!(joined > before, "the clients stood still: {before}, {joined}, {left}");
         assert!(left > joined, "the clients stood still: {before}, {joined}, {left}");
     });
+
     let client = Client::new();
     for number in 0..3_000 {
         assert_eq!(

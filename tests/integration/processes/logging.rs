@@ -32,12 +32,14 @@ fn survivors_log_a_failover() {
     let mut world = World::new();
     let mut nodes = world.cluster(3);
     let leader = |node| page(node, "status")?["leader"].as_str()?.parse::<u16>().ok();
+
     for node in &nodes {
         world.until("all three vote", || {
             let page = page(*node, "members")?;
             page["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
         });
     }
+
     let old = world.until("there is a leader", || leader(nodes[0]));
     let victim = nodes.remove(nodes.iter().position(|node| node.port == old).unwrap());
     world.kill(victim);

@@ -73,6 +73,7 @@ fn restored_backup_is_detected_and_rebuilt() {
     let (directory, backup) = (world.directory(nodes[2].port), world.directory(0));
     stop(&mut world, nodes[2]);
     assert!(Command::new("cp").arg("-r").args([&directory, &backup]).status().unwrap().success());
+
     world.restart(nodes[2]);
     world.until("all store it", || {
         (put(nodes[0], "apple?consistency=all", "red") == 200).then_some(())

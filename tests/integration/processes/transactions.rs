@@ -29,6 +29,7 @@ fn transactions_survive_killed_coordinators() {
             (keys.transfers.load(SeqCst) >= goal).then_some(())
         });
     };
+
     thread::scope(|scope| {
         for (seed, node) in (0..).zip(&nodes) {
             let (keys, is_over) = (&keys, &is_over);
@@ -44,6 +45,7 @@ fn transactions_survive_killed_coordinators() {
             world.restart(*node);
         }
     });
+
     keys.judge(nodes[0]);
 }
 

@@ -98,6 +98,7 @@ fn new_epoch_needs_one_sync() {
 fn stale_epoch_requests_are_refused() {
     let (replica, epoch, (key, entry)) = (owner(), Epoch(0), keyed_entry("apple", None, 1));
     let (ranges, version) = (|| Arc::from([TokenRange::ALL]), entry.version);
+
     for request in [
         Request::Put { epoch, key: key.clone(), entry: entry.clone(), origin: Origin::Client },
         Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill },
@@ -149,6 +150,7 @@ fn absorb_counts_arrived_and_fresh_values() {
         keyed_entry("fig", Some("blue"), 2),
         keyed_entry("pear", None, 2),
     ];
+
     let Staged { reply, .. } = replica.absorb(Epoch(1), &[], &page).unwrap();
     assert!(
         matches!(

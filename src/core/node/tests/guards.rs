@@ -246,9 +246,11 @@ fn removed_node_only_learns_the_ring() {
     let now = net.now();
     let newer = Arc::new(Topology::new(net.node(1).replica().topology().next_record()));
     let epoch = newer.epoch();
+
     for sent in [AgentMessage::Topology(newer), AgentMessage::Fetch] {
         net.node(1).turn_away(&now, *message(9, 1, RequestId::Agent, Body::Agent(sent)));
     }
+
     let answers = take_messages(net.node(1));
     let [Envelope { to: NodeId(9), body: Body::Agent(AgentMessage::Topology(told)), .. }] =
         &answers[..]

@@ -242,6 +242,7 @@ fn new_leader_resumes_committed_change() {
         let leaver = (1..=5).map(NodeId).find(|node| *node != old).unwrap();
         let change = world.remove(old, leaver);
         world.until(|world| world.is_at(old, stage));
+
         world.cut = Some(old);
         world.until(|world| world.ready().is_some_and(|leader| leader != old));
         // The new leader knows of the change only from the topologies that it accepted.
@@ -253,6 +254,7 @@ fn new_leader_resumes_committed_change() {
             .unwrap()
             .unwrap_or_else(|| panic!("{stage:?}: there is a change to go on with"));
         assert_ne!(resumed, change);
+
         world.until(|world| world.ended(resumed).is_some());
         let ended = world.ended(resumed).unwrap().clone();
         // Before ReadBoth the change may need the silent node, and abort. The ring is complete
@@ -261,6 +263,7 @@ fn new_leader_resumes_committed_change() {
             stage < Stage::ReadBoth || matches!(ended, ChangeOutcome::Complete(_)),
             "{stage:?}: {ended:?}"
         );
+
         // The old leader gets no replies, so it steps down and abandons the change.
         world.until(|world| {
             let left = |(node, event): &(NodeId, AgentEvent)| {
@@ -502,6 +505,7 @@ fn deposed_leader_withholds_uncommitted_topology() {
     world.with(old, |agent, now, rng, out| agent.on_message(now, other, beat, rng, out));
     world.with(old, |agent, now, rng, out| agent.on_adopted(now, &rival, rng, out));
     world.until(|world| world.agents[&old].change().is_none());
+
     for agent in world.agents.values().filter(|agent| agent.adopted().epoch() == rival.epoch()) {
         assert_eq!(agent.adopted().record(), rival.record());
     }

@@ -176,6 +176,8 @@ proptest! {
         }
         let (early, late) = (a.min(b), a.max(b));
         let [early, late] = [early, late].map(|time| arrivals.phi(Time(u64::from(time)), &OPTIONS));
-        prop_assert!(early >= 0.0 && early <= late && late.is_finite());
+        prop_assert!(early >= 0.0);
+        prop_assert!(early <= late);
+        prop_assert!(late.is_finite());
     }
 }

@@ -62,19 +62,23 @@ fn minority_cannot_elect_or_raise_term() {
         minority.push(leader);
         let majority: Vec<_> =
             (1..=5).map(NodeId).filter(|node| !minority.contains(node)).collect();
+
         for one in &minority {
             for other in &majority {
                 world.cut_both(one.0, other.0);
             }
         }
+
         world.run(ELECTION_BOUND.as_micros());
         let leaders = world.leaders();
         assert!(leaders.len() == 1, "seed {seed}: {leaders:?}");
         assert!(majority.contains(&NodeId(leaders[0])), "seed {seed}: {leaders:?}");
         assert!(!world.propose(leader, 1, None), "seed {seed}: the old one has let go");
+
         let term = world.election(minority[0].0).term();
         world.run(20 * SECOND);
         assert_eq!(world.election(minority[0].0).term(), term, "seed {seed}");
+
         world.cut.clear();
         world.run(2 * SECOND);
         assert_eq!(world.leaders(), leaders, "seed {seed}: the return deposes nobody");
@@ -91,6 +95,7 @@ fn one_way_partition_keeps_term() {
             let (mut world, leader) = settled(seed, 5);
             let term = world.election(leader.0).term();
             let odd = others(&world, leader)[seed as usize % 4];
+
             for other in (1..=5).map(NodeId).filter(|other| *other != odd) {
                 match way {
                     0 => world.cut.extend([(odd, other)]),
@@ -99,12 +104,14 @@ fn one_way_partition_keeps_term() {
                     _ => {}
                 }
             }
+
             world.run(20 * SECOND);
             assert_eq!(
                 (world.leaders(), world.election(odd.0).term()),
                 (vec![leader.0], term),
                 "seed {seed}, {way}"
             );
+
             world.cut.clear();
             world.run(5 * SECOND);
             assert_eq!(
@@ -127,6 +134,7 @@ fn one_way_isolated_leader_is_replaced() {
             for other in others(&world, leader) {
                 world.cut.insert(if speaks { (other, leader) } else { (leader, other) });
             }
+
             let replaced =
                 |world: &World| world.leaders().len() == 1 && world.leaders() != [leader.0];
             assert!(

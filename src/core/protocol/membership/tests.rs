@@ -107,12 +107,14 @@ fn healthy_nodes_are_never_suspected() {
 fn paused_observer_does_not_suspect_peers() {
     for seed in 0..100 {
         let mut world = World::settled(seed, 5);
+
         for nap in 1..=4 {
             let until = world.now + nap * 1_500 * MS;
             world.pause(2, until);
             world.run(nap * 1_500 * MS + SECOND);
         }
         world.run(2 * SECOND);
+
         let unfair: Vec<_> = accusations(&world)
             .into_iter()
             .filter(|(.., event)| {
@@ -214,10 +216,12 @@ fn views_converge_after_heal_within_bound() {
         let count = 2 + rng.below(7) as u32;
         let side = 1 + rng.below(u64::from(count) - 1) as u32;
         let mut world = World::settled(seed, count);
+
         let dead = (count > 3).then(|| 1 + rng.below(u64::from(count)) as u32);
         dead.into_iter().for_each(|node| world.kill(node));
         world.partition(&nodes(1..=side), &nodes(side + 1..=count));
         world.run(6 * SECOND + rng.below(20 * SECOND));
+
         world.cut.clear();
         let bound = world.options.healing_bound(count as usize).as_micros();
         assert!(
@@ -253,9 +257,11 @@ fn stale_disk_node_raises_incarnation() {
             world.run(500 * MS);
         }
         assert_eq!(world.disks[&2], 5);
+
         world.kill(2);
         world.run(5 * SECOND);
         assert_eq!(world.state(4, 2), Some(MemberState::Down));
+
         world.disks.insert(2, restored);
         world.start(2, &[3]);
         assert!(world.run_until(SECOND, World::all_agree).is_some(), "restored at {restored}");
@@ -404,6 +410,7 @@ fn views_converge_after_random_faults() {
         let mut rng = Rng::from_seed(seed);
         let mut world = World::settled(seed, 3 + rng.below(4) as u32);
         let count = world.disks.len() as u64;
+
         for _ in 0..10 {
             let node = 1 + rng.below(count) as u32;
             let other = 1 + rng.below(count) as u32;
@@ -419,6 +426,7 @@ fn views_converge_after_random_faults() {
             }
             world.run(rng.below(3 * SECOND));
         }
+
         (world.loss_percent, world.corrupt_percent) = (0, 0);
         world.cut.clear();
         for node in 1..=count as u32 {
@@ -426,6 +434,7 @@ fn views_converge_after_random_faults() {
                 world.start(node, &nodes(1..=count as u32));
             }
         }
+
         let bound = 3 * SECOND + world.options.healing_bound(count as usize).as_micros();
         assert!(world.run_until(bound, World::all_agree).is_some(), "seed {seed}");
     }

@@ -96,6 +96,7 @@ fn small_sets_match_naive_tally() {
             }
         }
     }
+
     assert!(seen > 1_000_000, "only {seen} states were compared");
 }
 

@@ -93,17 +93,20 @@ fn wire_encoding_is_pinned() {
         request_id: RequestId::Agent,
         body: fetch,
     });
+
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(
         shown.concat(),
         @"4b56570b010900000001010000ac020302021fd102a4a1ef280c"
     );
+
     insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"15d106d57d908288");
 }
 
 #[test]
 fn samples_cover_every_variant() {
     let mut said = vec![Vec::new(); 6];
+
     for envelope in envelopes() {
         said[0].push(postcard::to_stdvec(&envelope.request_id).unwrap());
         match &envelope.body {
@@ -119,6 +122,7 @@ fn samples_cover_every_variant() {
             }
         }
     }
+
     let variants = [
         variants::<RequestId>(),
         variants::<Request>(),
@@ -183,6 +187,7 @@ fn truncation_and_bit_flips_are_detected() {
             };
             assert_eq!(flaw(&frame[..length]), Some(FrameError::Incomplete { missing }));
         }
+
         for bit in 0..frame.len() * 8 {
             let mut flipped = frame.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

@@ -54,7 +54,10 @@ proptest! {
 
     /// A zone is two replicas behind another only if it has no further node.
     #[test]
-    fn replicas_spread_as_evenly_as_zones_allow(members in members_in_zones(), replicas in 1_u8..=7) {
+    fn replicas_spread_as_evenly_as_zones_allow(
+        members in members_in_zones(),
+        replicas in 1_u8..=7,
+    ) {
         for (_, owners) in Ring::from_members(&members, replicas).ranges() {
             let replicas_in = |zone: &Zone| {
                 owners.as_slice().iter().filter(|node| zone_of(&members, **node) == zone).count()
@@ -72,20 +75,21 @@ proptest! {
         members in members_in_zones(),
         zone in zone(),
         vnodes in 1_u16..=24,
-        replicas in 1_u8..=7,
+        replica_count in 1_u8..=7,
     ) {
         let mut joined = members.clone();
         joined.push(Member { zone, ..member(77, "newcomer", vnodes) });
-        let before = Ring::from_members(&members, replicas);
-        for moved in before.diff(&Ring::from_members(&joined, replicas)) {
+        let before = Ring::from_members(&members, replica_count);
+        for moved in before.diff(&Ring::from_members(&joined, replica_count)) {
             prop_assert_eq!(moved.new.without(&moved.old), replicas(&[77]));
         }
-        check_diff(&members, &joined, replicas, &[])?;
+        check_diff(&members, &joined, replica_count, &[])?;
     }
 
     #[test]
     fn primary_is_never_skipped(members in members_in_zones(), replicas in 1_u8..=7) {
-        let (all, first) = (Ring::from_members(&members, replicas), Ring::from_members(&members, 1));
+        let all = Ring::from_members(&members, replicas);
+        let first = Ring::from_members(&members, 1);
         for token in borders(&[&all]) {
             prop_assert!(all.owners(token).as_slice().starts_with(first.owners(token).as_slice()));
         }

@@ -181,6 +181,7 @@ fn changing_ring_plans_match_stage_table() {
             heavier[at].vnodes = 6;
             afters.extend([left, heavier]);
         }
+
         for (after, replicas) in
             afters.iter().flat_map(|after| (1..=4).map(move |replicas| (after, replicas)))
         {
@@ -411,6 +412,7 @@ fn decode_enforces_limits() {
         dead: nodes.iter().copied().map(NodeId).collect(),
         ..during(members(3), members(1))
     };
+
     let sound = [
         ("the base", base()),
         ("as many nodes as there may be", of(many(MAX_NODES))),
@@ -422,9 +424,10 @@ fn decode_enforces_limits() {
     for (what, record) in sound {
         assert!(TopologyRecord::decode(&record.encode()).is_some(), "refused {what}");
     }
+
     let broken = [
-        ("no copies", TopologyRecord { replicas: 0, ..base() }),
-        ("too many copies", TopologyRecord { replicas: MAX_REPLICAS as u8 + 1, ..base() }),
+        ("no replicas", TopologyRecord { replicas: 0, ..base() }),
+        ("too many replicas", TopologyRecord { replicas: MAX_REPLICAS as u8 + 1, ..base() }),
         ("no vnodes", TopologyRecord { vnodes: 0, ..base() }),
         ("too many vnodes", TopologyRecord { vnodes: MAX_VNODES + 1, ..base() }),
         ("too many nodes", of(many(MAX_NODES + 1))),

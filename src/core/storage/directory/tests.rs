@@ -38,6 +38,7 @@ fn founded(path: &Path) -> Directory {
 #[test]
 fn missing_or_empty_directory_is_initialized() {
     let root = tempfile::tempdir().unwrap();
+
     for path in [root.path().to_owned(), root.path().join("missing/deeper")] {
         let (directory, labels) = Directory::open(&path, &FRESH).unwrap();
         assert!(directory.is_new);
@@ -79,9 +80,11 @@ fn format_file_is_pinned() {
     nodes: none
     check: 5aef58d725531d63
     ");
+
     for has_nodes in [false, true] {
         assert_eq!(Manifest::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
     }
+
     let wall = Manifest {
         clock: ClockKind::Wall,
         replicas: 1,
@@ -207,6 +210,7 @@ fn foreign_files_are_refused() {
         assert_eq!(error.code(), "KV-E103", "{name}: {error}");
         assert_eq!(names(root.path()), before, "{name}");
     }
+
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("file"), "mine").unwrap();
     for path in [root.path().join("file"), root.path().join("file/below")] {
@@ -239,6 +243,7 @@ fn damaged_format_file_is_refused() {
     let root = tempfile::tempdir().unwrap();
     drop(founded(root.path()));
     let good = fs::read(root.path().join("FORMAT")).unwrap();
+
     for (changed, code) in [
         (FRESH.to_text(false).replace("copies: 3", "copies: 2"), "KV-E101"),
         (FRESH.to_text(false).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
@@ -254,6 +259,7 @@ fn damaged_format_file_is_refused() {
         assert_eq!(error.code(), code, "{changed}: {error}");
         assert_eq!(fs::read_to_string(root.path().join("FORMAT")).unwrap(), changed);
     }
+
     let disk = MemoryDisk::new();
     for bit in 0..good.len() * 8 {
         let mut flipped = good.clone();
@@ -262,10 +268,12 @@ fn damaged_format_file_is_refused() {
         let error = read_format(&disk, FORMAT).unwrap_err();
         assert_eq!(error.code(), "KV-E101", "bit {bit}: {error}");
     }
+
     for len in 0..good.len() {
         disk.plant(FORMAT, &good[..len]);
         assert_eq!(read_format(&disk, FORMAT).unwrap_err().code(), "KV-E101", "cut to {len} bytes");
     }
+
     fs::write(root.path().join("FORMAT"), FRESH.to_text(false).replace("copies: 3", "copies: 2"))
         .unwrap();
     insta::assert_snapshot!(
@@ -364,6 +372,7 @@ fn creation_is_atomic_across_crashes() {
 #[test]
 fn interrupted_creation_needs_valid_temp_format() {
     let text = FRESH.to_text(false);
+
     for (temporary, is_ours) in [
         (Some(text.clone()), true),
         (Some(text[..text.len() - 1].to_owned()), false),
@@ -379,6 +388,7 @@ fn interrupted_creation_needs_valid_temp_format() {
             fs::write(root.path().join(FORMAT_TMP), temporary).unwrap();
         }
         let before = names(root.path());
+
         match Directory::open(root.path(), &Manifest { replicas: 2, ..FRESH }) {
             Ok((directory, labels)) => {
                 assert!(is_ours, "{temporary:?}");
@@ -413,6 +423,7 @@ fn format_update_is_atomic() {
         directory.set_has_nodes(false)?;
         directory.set_has_nodes(true)
     };
+
     let mut said = BTreeSet::new();
     for (context, image) in crash_states(&start, note, note, 2) {
         said.insert(
@@ -520,6 +531,7 @@ const TRAPS: [fn(&Path, &Path); 4] = [
 #[test]
 fn links_and_fifos_are_never_opened() {
     let wal = "node1/00000000000000000001.wal";
+
     for name in
         [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", wal, "node1/FORGETFUL", "_UNDO/PEERS"]
     {
@@ -531,13 +543,12 @@ fn links_and_fifos_are_never_opened() {
             fs::create_dir_all(path.join(name).parent().unwrap()).unwrap();
             let _ = fs::remove_file(path.join(name));
             trap(&victim, &path.join(name));
+
             match Directory::open(&path, &FRESH) {
                 Ok(_) => assert_eq!(name, LOCK, "only LOCK is replaced"),
                 Err(error) => {
-                    assert!(
-                        name != LOCK && matches!(error, StorageError::NotPlain { .. }),
-                        "{name}: {error}"
-                    )
+                    assert_ne!(name, LOCK, "{name}: {error}");
+                    assert!(matches!(error, StorageError::NotPlain { .. }), "{name}: {error}");
                 }
             }
             assert_eq!(fs::read_to_string(&victim).unwrap(), "mine", "{name}");

@@ -81,6 +81,7 @@ fn real_file_reads_during_appends() {
     let disk = RealDisk::new(directory.path()).unwrap();
     let file = disk.create("a").unwrap();
     file.append(&[7; 100]).unwrap();
+
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -96,6 +97,7 @@ fn real_file_reads_during_appends() {
             file.sync().unwrap();
         }
     });
+
     assert_eq!(file.size().unwrap(), 600);
 }
 
@@ -288,6 +290,7 @@ fn injected_read_faults_return_errors() {
 #[test]
 fn injected_crash_applies_chosen_effect() {
     type Step = fn(&dyn Disk) -> io::Result<()>;
+
     let steps: [Step; 9] = [
         |disk| disk.create("new").map(|_| ()),
         |disk| disk.open("a")?.append(b"1234"),
@@ -310,6 +313,7 @@ fn injected_crash_applies_chosen_effect() {
             if let Some(effect) = effect {
                 disk.crash_at(0, effect);
             }
+
             let outcome = step(&disk);
             assert_eq!((disk.steps(), disk.crashed()), (1, effect.is_some()));
             if effect.is_some() {
@@ -323,6 +327,7 @@ fn injected_crash_applies_chosen_effect() {
             }
             (below.dump(), below.list("").unwrap(), below.after_power_loss().dump())
         };
+
         let untouched = {
             let below = MemoryDisk::new();
             below.plant("a", b"abcd");
@@ -331,10 +336,12 @@ fn injected_crash_applies_chosen_effect() {
             below.create("fresh").unwrap();
             (below.dump(), below.list("").unwrap(), below.after_power_loss().dump())
         };
+
         let whole = run(None);
         assert_ne!(whole, untouched, "step {number} does something");
         assert_eq!(run(Some(CrashEffect::Nothing)), untouched, "step {number}");
         assert_eq!(run(Some(CrashEffect::Whole)), whole, "step {number}");
+
         let half = run(Some(CrashEffect::Half));
         if number == 1 {
             assert_eq!(half.0["a"], b"abcdunsynced12");
@@ -365,6 +372,7 @@ fn power_loss_truncates_real_files() {
     disk.crash_at(disk.steps(), CrashEffect::Nothing);
     file.append(b"three").unwrap_err();
     disk.power_loss().unwrap();
+
     assert_eq!(read(&disk, "before"), b"there");
     assert_eq!(read(&disk, "b"), b"one ");
     assert_eq!(read(&*real, "cut"), b"ab");

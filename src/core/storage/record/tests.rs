@@ -46,54 +46,65 @@ fn record_encoding_is_pinned() {
         @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 \
           0807060504030201090000000a0000000105006170706c65726564"
     );
+
     insta::assert_snapshot!(
         shown(&entry_body(Some(b""), Some(Time(77)))),
         @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 \
           0807060504030201090000000a000000034d0000000000000005006170706c65"
     );
+
     insta::assert_snapshot!(
         shown(&entry_body(None, None)),
         @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 \
           0807060504030201090000000a0000000005006170706c65"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }),
         @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 \
           0807060504030201090000000a000000\
           0100000000000000020000000000000008000000000000000900000000000000"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Floor { range: range(3, 4), version: version() }),
         @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 \
           030000000000000004000000000000000807060504030201090000000a000000"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Promise { range: range(3, 4), version: version() }),
         @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a \
           030000000000000004000000000000000807060504030201090000000a000000"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Topology { encoded: vec![1, 2, 3] }),
         @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Clock { time: Time(6) }),
         @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 \
           0600000000000000"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Recovering { lost: LostData::Unsynced }),
         @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Boot { boot: Some(0x0123) }),
         @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 \
           23010000000000000000000000000000"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Ballot { encoded: vec![1, 2, 3] }),
         @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203"
     );
+
     insta::assert_snapshot!(
         shown(&RecordBody::Incarnation { incarnation: 6 }),
         @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 \
@@ -198,6 +209,7 @@ fn truncated_or_flipped_header_is_rejected() {
             assert_eq!(SegmentHeader::decode(&flipped), Err(HeaderError::Damaged), "bit {bit}");
         }
     }
+
     assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderError::NoMagic));
 }
 
@@ -293,11 +305,13 @@ fn invalid_body_is_rejected() {
         seal(&mut record, 3);
         decode(&record, 3).map(|_| ())
     };
+
     let short = [0; 19];
     let empty_key = [0; 19];
     let long_key = [&[0; 17][..], &1_025_u16.to_le_bytes(), &[1; 1_025]].concat();
     let unknown_flag = [&[0; 16][..], &[4, 1, 0, b'k']].concat();
     let tombstone_with_value = [&[0; 16][..], &[0, 1, 0, b'k', b'v']].concat();
+
     for (kind, body) in [
         (0, &b""[..]),
         (7, b""),
@@ -320,6 +334,7 @@ fn invalid_body_is_rejected() {
     ] {
         assert_eq!(decoded(kind, body), Err(RecordError::RecordBody), "type {kind}, {body:?}");
     }
+
     assert_eq!(decoded(KIND_VERSION, &[&[0; 16][..], &[0, 1, 0, b'k']].concat()), Ok(()));
 }
 

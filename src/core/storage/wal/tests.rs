@@ -94,6 +94,7 @@ fn syncs_follow_policy() {
     for policy in POLICIES {
         let disk = MemoryDisk::new();
         let (wal, ..) = open(&disk, options(policy, 1 << 20)).unwrap();
+
         let at = wal.append(Epoch(1), &body(1)).unwrap();
         wal.commit(at.into()).unwrap();
         let kept = |disk: MemoryDisk| open(&disk, options(policy, 1 << 20)).unwrap().2.len();
@@ -104,18 +105,21 @@ fn syncs_follow_policy() {
             "{policy:?}"
         );
         assert_eq!(wal.synced_sequence(), u64::from(policy == SyncPolicy::Always));
+
         wal.maintain(Time(99_999)).unwrap();
         assert_eq!(
             wal.synced_sequence(),
             u64::from(policy == SyncPolicy::Always),
             "{policy:?}: not due"
         );
+
         wal.maintain(Time(100_000)).unwrap();
         assert_eq!(
             kept(disk.after_power_loss()),
             usize::from(policy != SyncPolicy::Never),
             "{policy:?}"
         );
+
         wal.sync().unwrap();
         assert_eq!(kept(disk.after_power_loss()), 1, "{policy:?}");
     }
@@ -296,14 +300,17 @@ fn full_disk_makes_log_read_only() {
         let (wal, faulty) = open_faulty(below.clone(), options(policy, 1 << 20));
         let first = wal.append(Epoch(1), &body(1)).unwrap();
         wal.commit(first.into()).unwrap();
+
         faulty.set_room(Some(10));
         let second = wal.append(Epoch(1), &body(2)).unwrap();
         let full = StorageError::DiskFull { file: "node1/00000000000000000001.wal".to_owned() };
         assert_eq!(wal.commit(second.into()), Err(full.clone()));
+
         faulty.set_room(None);
         refuses_everything(&wal, first, &full);
         assert_eq!(wal.read(first).unwrap().body, body(1));
         assert_eq!(wal.read(second), Err(full));
+
         let (_, recovered, replayed) = open(&below, options(policy, 1 << 20)).unwrap();
         assert_eq!(
             (bodies(&replayed), recovered.torn),
@@ -341,6 +348,7 @@ fn failed_sync_is_never_retried() {
         let first = wal.append(Epoch(1), &body(1)).unwrap();
         wal.commit(first.into()).unwrap();
         wal.sync().unwrap();
+
         let second = wal.append(Epoch(1), &body(2)).unwrap();
         faulty.fail_syncs(SyncFault::OnceThenLie);
         let failed = match policy {
@@ -352,6 +360,7 @@ fn failed_sync_is_never_retried() {
         };
         let failure = failed.unwrap_err();
         assert_eq!(failure.code(), "KV-E121");
+
         let steps = faulty.steps();
         refuses_everything(&wal, first, &failure);
         assert_eq!(
@@ -361,6 +370,7 @@ fn failed_sync_is_never_retried() {
         );
         assert_eq!(faulty.steps(), steps, "{policy:?}: nothing was tried again");
         assert_eq!(wal.synced_sequence(), 1);
+
         let (_, _, replayed) = open(&below.after_power_loss(), options(policy, 1 << 20)).unwrap();
         assert_eq!(
             bodies(&replayed),

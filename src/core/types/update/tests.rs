@@ -31,6 +31,7 @@ fn conditions_see_only_visible_values() {
             KeyChange::Write { value: None, condition }.apply(old, now, None).is_ok()
         })
     };
+
     assert_eq!(holding(Some(&entry("5")), Time(99)), [false, true, true, false, true, false]);
     assert_eq!(holding(Some(&entry("5")), Time(100)), [true, false, false, false, false, false]);
     assert_eq!(holding(None, Time(0)), [true, false, false, false, false, false]);

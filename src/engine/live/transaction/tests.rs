@@ -73,6 +73,7 @@ fn malformed_request_names_its_problem() {
         ),
         (r#"{"del": [{}]}"#, "has no key"),
     ];
+
     for (body, problem) in cases {
         let error = decode_request(body.as_bytes()).unwrap_err().to_string();
         assert!(error.starts_with("KV-E401"), "{body}: {error}");

@@ -114,10 +114,12 @@ fn back_and_redo_restore_every_byte() {
         drop(world.run(line));
     }
     let present = contents(&*disk, folder.path());
+
     for files in earlier.iter().rev().skip(1).step_by(2) {
         let undone = world.back(2);
         assert!(contents(&*disk, folder.path()) == *files, "before {undone:?}");
     }
+
     world.travel("redo");
     assert!(contents(&*disk, folder.path()) == present);
     assert!(LockedDir::lock(folder.path()).is_err(), "the session still has the lock");
@@ -131,6 +133,7 @@ fn back_restores_files_of_an_earlier_session() {
     open(path).0.run_all(&["fill 5", "advance 1s"]);
     let overwrite = format!("put a {}", "x".repeat(12_000));
     let compaction = [overwrite.as_str(), "advance 1s"].repeat(10);
+
     let cases: [&[&str]; 3] =
         [&["put a 1", "kill node1 --power-loss"], &["removenode node4"], &compaction];
     for lines in cases {
@@ -236,6 +239,7 @@ fn failed_rewrite_changes_nothing() {
     let (mut world, disk) = open(folder.path());
     world.run_all(&["put a 1", "addnode node5", "put b 2", "put c 3", "back"]);
     let before = contents(&*disk, folder.path());
+
     for line in ["back", "redo", "goto 8ms", "reset --yes"] {
         world.simulation.interrupt.set(true);
         assert!(world.error(line).contains("stopped"), "{line}");
@@ -246,6 +250,7 @@ fn failed_rewrite_changes_nothing() {
         assert!(contents(&*disk, folder.path()) == before, "{line}");
     }
     assert!(world.simulation.can_redo());
+
     world.run("put d 4").unwrap();
     drop(world);
     assert_eq!(open(folder.path()).0.cluster().inspect().count(), 3);
@@ -292,6 +297,7 @@ fn rewrite_keeps_other_files() {
     let folder = tempdir().unwrap();
     let (mut world, _) = open(folder.path());
     world.run("put apple 1").unwrap();
+
     for name in [
         "node1.bak/00000000000000000001.wal",
         "node1/homework.txt",
@@ -307,6 +313,7 @@ fn rewrite_keeps_other_files() {
         fs::remove_file(&file).unwrap();
         drop(fs::remove_dir(file.parent().unwrap()));
     }
+
     assert_eq!(world.back(1), ["put apple 1"]);
 }
 

@@ -367,6 +367,7 @@ fn hostile_requests_are_rejected_and_counted() {
         (HostileKind::ForeignHost, foreign_hosts()),
         (HostileKind::ForeignOrigin, foreign_origins()),
     ];
+
     let mut expected: BTreeMap<HostileKind, u64> = BTreeMap::new();
     for (kind, attacks) in attacks {
         for each in &attacks {
@@ -374,11 +375,14 @@ fn hostile_requests_are_rejected_and_counted() {
         }
         *expected.entry(kind).or_default() += attacks.len() as u64;
     }
+
     let calls = server.fake.calls.lock().unwrap().clone();
     assert!(calls.is_empty(), "the node heard nothing of it: {calls:?}");
+
     let all: u64 = expected.values().sum();
     assert!(all >= 100);
     assert_eq!(server.counters.all_hostile(), all);
+
     let metrics = String::from_utf8(server.ask("GET", "/metrics", "").body).unwrap();
     for kind in HostileKind::ALL {
         let count = expected.get(&kind).copied().unwrap_or(0);
@@ -445,6 +449,7 @@ fn trickled_request_times_out() {
     let head = put("Content-Length: 1000000\r\n", "").repeat(50);
     let body = put("Content-Length: 1000\r\n", "");
     let chunks = put("Transfer-Encoding: chunked\r\n", "");
+
     for (start, drop, kind) in [
         (&b""[..], head.as_slice(), HostileKind::SlowHead),
         (&body, &[b'x'; 900], HostileKind::SlowBody),
@@ -465,6 +470,7 @@ fn trickled_request_times_out() {
         );
         assert_eq!(server.ask("GET", "/healthz", "").status, 200);
     }
+
     assert_eq!(server.counters.hostile(HostileKind::SlowHead), 1);
     assert_eq!(server.counters.hostile(HostileKind::SlowBody), 2);
 }
@@ -483,10 +489,12 @@ fn slow_reader_is_disconnected() {
         server.counters.hostile(HostileKind::SlowReader) > 0
     });
     assert_eq!(server.counters.hostile(HostileKind::SlowReader), 1);
+
     // It gets what was on the way, and then the end.
     let is_cut =
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();
     assert!(is_cut, "an answer without its end");
+
     // On a busy machine, reading it takes longer than the quick server allows.
     let server = Server::start(HttpLimits::default());
     server.fake.hold("large", vec![1; 64 << 20]);
@@ -504,6 +512,7 @@ fn bodies_share_memory_budget() {
     });
     let value = vec![1; 100_000];
     server.fake.hold("medium", value.clone());
+
     let refused_while = |first: Vec<u8>| {
         let mut holder = server.connect();
         holder.send(first);
@@ -513,18 +522,21 @@ fn bodies_share_memory_budget() {
             let reply = server.ask(method, "/kv/medium", body);
             assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E203")), "{method}");
         }
+
         assert_eq!(server.ask("PUT", "/kv/small", "v").status, 200);
         assert_ne!(
             server.ask("POST", "/peer/join", &value).status,
             503,
             "nodes have memory of their own"
         );
+
         drop(holder);
         assert!(
             (0..100_000).any(|_| server.ask("GET", "/kv/medium", "").status == 200),
             "the memory is free again"
         );
     };
+
     refused_while(put("Content-Length: 100000\r\nExpect: 100-continue\r\n", ""));
     server.fake.hold("large", vec![1; 64 << 20]);
     refused_while(request("GET /kv/large", "", ""));
@@ -536,6 +548,7 @@ fn bodies_share_memory_budget() {
 fn request_smuggling_is_prevented() {
     let server = quick();
     let hidden = "DELETE /kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
     for fields in [
         format!("Content-Length: {}\r\nTransfer-Encoding: chunked\r\n", hidden.len()),
         format!("Transfer-Encoding: chunked\r\nContent-Length: {}\r\n", hidden.len()),
@@ -551,6 +564,7 @@ fn request_smuggling_is_prevented() {
             while client.reply(false).is_some() {}
         }
     }
+
     let calls = server.fake.calls.lock().unwrap().clone();
     assert!(calls.iter().all(|call| !call.starts_with("delete")), "{calls:?}");
 }

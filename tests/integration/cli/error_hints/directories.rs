@@ -149,11 +149,13 @@ fn e102_backup_replaces_only_log() {
             .unwrap()
             .success()
     );
+
     zero_sector(workspace.segment("node1"));
     for flags in [&["--recover", "prefix"][..], &[]] {
         workspace.is_refused(flags, "KV-E102", "restore the whole directory from a backup");
     }
     assert!(workspace.path("d/node1/00000000000000000001.wal.damaged-1").exists());
+
     workspace.rename("d", "damaged");
     workspace.rename("backup", "d");
     workspace.is_whole(&[]);
@@ -302,6 +304,7 @@ fn e105_own_log_replaces_copy() {
             .unwrap()
             .success()
     );
+
     workspace.succeeds("clear --data --yes", &["--data-dir", "copy"]);
     workspace.rename("d/node2", "own");
     workspace.rename("copy/node2", "d/node2");
@@ -368,6 +371,7 @@ fn e122_permitted_file_can_be_read() {
         fs::set_permissions(workspace.path("d/FORMAT"), fs::Permissions::from_mode(mode)).unwrap()
     };
     set_mode(0o000);
+
     // Root reads any file, unless it gives up its capabilities.
     let is_root = fs::read(workspace.path("d/FORMAT")).is_ok();
     let prefix = if is_root { "setpriv --inh-caps=-all --bounding-set=-all" } else { "" };
@@ -376,17 +380,20 @@ fn e122_permitted_file_can_be_read() {
         shell.args(["-c", &format!("{prefix} {command}"), env!("CARGO_BIN_EXE_kvsim")]);
         shell.current_dir(workspace.path("")).output().unwrap()
     };
+
     if !unprivileged("\"$0\" --version").status.success()
         || unprivileged("cat d/FORMAT").status.success()
     {
         return println!("skipped: root cannot give up its capabilities here");
     }
+
     let count = "\"$0\" -c count --data-dir d";
     assert_advises(
         &text(&unprivileged(count).stderr),
         "KV-E122",
         "give this user read and write permission",
     );
+
     set_mode(0o600);
     assert_eq!(text(&unprivileged(count).stdout), "2 keys\n");
 }
@@ -413,6 +420,7 @@ fn e123_log_opens_with_more_descriptors() {
         shell.args(["-c", &script, env!("CARGO_BIN_EXE_kvsim")]).current_dir(workspace.path(""));
         text(&shell.output().unwrap().stderr)
     };
+
     let refusals: Vec<String> = (4..16).map(with_limit).collect();
     for word in ["corrupt", "damaged"] {
         assert!(refusals.iter().all(|stderr| !stderr.contains(word)), "{refusals:#?}");

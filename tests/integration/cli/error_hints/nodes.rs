@@ -276,6 +276,7 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
             );
         }
     });
+
     let arguments = ["client", "--peers", &address, "--timeout", "10s", "-c", "get a"];
     let errors = text(&kvsim(&std::env::temp_dir()).args(arguments).output().unwrap().stderr);
     assert_advises(&errors, "KV-E199", "wait; retry");

@@ -54,7 +54,7 @@ fn new_node_has_missed_nothing() {
 
 #[test]
 fn abort_drops_only_pending_ranges() {
-    // node3 leaves: with two copies, node1 and node2 each gain what it shared with the other.
+    // node3 leaves: with two replicas, node1 and node2 each gain what it shared with the other.
     let (members, left) = (&[1, 2, 3][..], &[1, 2][..]);
     let old = topology(8, members, None);
 

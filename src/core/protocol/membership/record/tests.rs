@@ -50,7 +50,8 @@ proptest! {
     #[test]
     fn has_news_agrees_with_merge(a in records(), b in records()) {
         let both = merged(a, b);
-        prop_assert!(!a.has_news_for(&both) && !b.has_news_for(&both));
+        prop_assert!(!a.has_news_for(&both));
+        prop_assert!(!b.has_news_for(&both));
         if !b.has_news_for(&a) && !a.removed {
             prop_assert_eq!(both, a);
         }

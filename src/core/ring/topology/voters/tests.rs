@@ -103,15 +103,18 @@ fn voters_converge_in_one_step() {
     let subsets = || {
         (0..1_u32 << 6).map(|mask| (1..=6).filter(|node| mask & (1 << (node - 1)) != 0).collect())
     };
+
     for voters in subsets().filter(|voters: &Vec<u32>| (1..=MAX_VOTERS).contains(&voters.len())) {
         for nodes in subsets().filter(|nodes: &Vec<u32>| !nodes.is_empty()) {
             let mut record = record(&voters, &nodes);
             record.voters = record.next_voters(&|_| true, &|_| false).unwrap_or(record.voters);
+
             assert_eq!(
                 record.next_voters(&|_| true, &|_| false),
                 None,
                 "from {voters:?} over {nodes:?}"
             );
+
             let members: Vec<_> = record.members.iter().map(|member| member.id).collect();
             assert!(
                 record.voters.iter().all(|voter| members.contains(voter)),

@@ -130,12 +130,14 @@ fn put_over_tombstone_survives_compaction() {
         put(&store, number, &entry(60));
     }
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
+
     for number in 0..6_000 {
         put(&store, number, &entry(60));
         put(&store, number, &tombstone(70));
     }
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(80)).unwrap();
     store.sync().unwrap();
+
     let mut steps = 0;
     let before = store.wal.segments();
     while store.wal.segments()[0] == before[0] {
@@ -146,6 +148,7 @@ fn put_over_tombstone_survives_compaction() {
         }
         store.sync().unwrap();
     }
+
     assert!(steps > 1, "nothing came between the question what lives and the end");
     assert_sound(&store);
     assert_eq!(

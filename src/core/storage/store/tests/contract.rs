@@ -65,6 +65,7 @@ fn wrong_epoch_is_refused() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
     store.raise_epoch(Epoch(5), b"five", &[], Version::ZERO).unwrap();
+
     for epoch in [Epoch(4), Epoch(6)] {
         let refusals = [
             store.put(epoch, &key(1), &entry(11)).err(),
@@ -76,6 +77,7 @@ fn wrong_epoch_is_refused() {
             assert!(matches!(refusal, Some(StoreRefusal::Epoch(Epoch(5)))), "{refusal:?}");
         }
     }
+
     assert_eq!(contents(&store), [(key(1), entry(10))]);
     assert_eq!(store.stats().reads, 0, "a refused read is none");
 }
@@ -587,6 +589,7 @@ fn verify_reports_each_inconsistency() {
                 .add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),
     ];
+
     for (expected, damage) in damages {
         let (store, _) = open(&MemoryDisk::new(), 4_096);
         put(&store, 1, &entry(10));
@@ -595,6 +598,7 @@ fn verify_reports_each_inconsistency() {
         store.raise_floor(store.epoch(), &[upper_half()], version(5)).unwrap();
         store.raise_epoch(Epoch(1), b"one", &[], Version::ZERO).unwrap();
         assert_sound(&store);
+
         damage(&store);
         let differences = store.verify().unwrap();
         assert!(

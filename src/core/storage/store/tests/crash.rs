@@ -45,14 +45,17 @@ fn compaction_survives_crash_at_every_step() {
             let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
             let (store, _) =
                 open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
+
             write(&store);
             let synced = without_droppable(contents(&store));
             write_unsynced(&store);
             let written = without_droppable(contents(&store));
+
             faulty.crash_at(faulty.steps() + step, effect);
             for _ in 0..200 {
                 let _ = store.maintain(Time(0));
             }
+
             // Fsynced data always survives. Written data survives unless the power failed.
             let images = [
                 (memory.after_kill(), &written),
@@ -73,10 +76,12 @@ fn compaction_survives_crash_at_every_step() {
                     "{effect:?} at step {step}: {held:?}"
                 );
                 assert_sound(&again);
+
                 compact_all(&again);
                 assert_eq!(without_droppable(contents(&again)), held);
                 assert_sound(&again);
             }
+
             if !faulty.crashed() {
                 assert!(step > 10, "only {step} steps: nothing was compacted");
                 compacted_whole += 1;
@@ -84,6 +89,7 @@ fn compaction_survives_crash_at_every_step() {
             }
         }
     }
+
     assert_eq!(compacted_whole, 3);
 }
 
@@ -95,6 +101,7 @@ fn disk_fault_during_compaction_loses_nothing() {
         let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
         write(&store);
         let before = without_droppable(contents(&store));
+
         if step % 2 == 0 {
             faulty.set_room(Some(step * 40));
         } else {
@@ -104,11 +111,13 @@ fn disk_fault_during_compaction_loses_nothing() {
         for _ in 0..40 {
             let _ = store.maintain(Time(0));
         }
+
         assert_eq!(
             without_droppable(contents(&store)),
             before,
             "what was written can be read, failed or not"
         );
+
         let (again, _) = open(&memory.after_power_loss(), SEGMENT);
         assert_eq!(without_droppable(contents(&again)), before, "step {step}");
         assert_sound(&again);

@@ -162,12 +162,14 @@ fn discard_is_logged_shard_by_shard() {
         put(&store, number, &entry(10));
     }
     let last = TokenRange { first: Token(3 << 62), last: Token(u64::MAX) };
+
     std::thread::scope(|scope| {
         let held_up = store.table.lock(last.last);
         let discard = scope.spawn(|| store.discard(Epoch(0), &[TokenRange::ALL]).map(|_| ()));
         wait_until("the discard passes the middle", || {
             store.table.lock(Token(2 << 62)).keys() == 0
         });
+
         store.sync().unwrap();
         let check = &mut |_: Location, record: Record| {
             if let RecordBody::Discard { ranges, .. } = record.body {
@@ -176,9 +178,11 @@ fn discard_is_logged_shard_by_shard() {
         };
         store.wal.scan(check).unwrap();
         assert!(held_up.keys() > 0);
+
         drop(held_up);
         discard.join().unwrap().unwrap();
     });
+
     assert_eq!(store.stats().keys, 0);
     assert_sound(&store);
 }

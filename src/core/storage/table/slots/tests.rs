@@ -129,6 +129,7 @@ fn expiries_shrink_after_removals() {
     for number in 1_200..3_000 {
         slots.remove(&key(number));
     }
+
     assert!(slots.expiries.capacity() < 1_200 * 4, "{}", slots.expiries.capacity());
     assert!(
         (0..1_200).all(|number| slots

@@ -76,16 +76,19 @@ fn truncated_log_keeps_complete_records() {
     let disk = written(40, 1 << 20, &[12, 30]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let bytes = &disk.dump()[&name];
+
     for cut in 0..bytes.len() {
         let image = with_file(&disk, &name, &bytes[..cut]);
         if cut < HEADER_BYTES {
             is_refused(&format!("cut at {cut}"), &image, "KV-E101");
             continue;
         }
+
         let kept = ends.iter().take_while(|(end, _)| *end as usize <= cut).count() as u64;
         let good = kept.checked_sub(1).map_or(HEADER_BYTES as u32, |last| ends[last as usize].0);
         let (_, recovered, replayed) = open(&image, one_segment()).unwrap();
         assert_eq!(bodies(&replayed), all_bodies(kept), "cut at {cut}");
+
         let torn = cut as u64 - u64::from(good);
         assert_eq!(
             recovered.torn,
@@ -105,6 +108,7 @@ fn truncated_log_keeps_complete_records() {
 #[test]
 fn truncated_closed_segment_is_refused() {
     let disk = written(40, 400, &[]);
+
     for number in 0..3 {
         let name = segment(&disk, number);
         let bytes = &disk.dump()[&name];
@@ -129,15 +133,18 @@ fn bit_flip_is_truncated_unless_synced() {
         let disk = written(12, 1 << 20, syncs);
         let (name, ends) = (segment(&disk, 0), ends(&disk));
         let bytes = disk.dump()[&name].clone();
+
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let image = with_file(&disk, &name, &flipped);
             let context = format!("bit {bit}, synced at {syncs:?}");
+
             if bit / 8 < HEADER_BYTES {
                 is_refused(&context, &image, "KV-E101");
                 continue;
             }
+
             let good = ends.iter().take_while(|(end, _)| *end as usize <= bit / 8).count() as u64;
             let behind = ends.iter().skip(good as usize + 1).map(|(_, record)| record.synced);
             match expected(good, behind) {
@@ -174,6 +181,7 @@ fn hole_is_truncated_unless_synced() {
     let bytes = disk.dump()[&name].clone();
     let start =
         |index: usize| index.checked_sub(1).map_or(HEADER_BYTES, |before| ends[before].0 as usize);
+
     for first in 0..ends.len() {
         for last in first..ends.len() {
             let (from, to) = (start(first), ends[last].0 as usize);
@@ -181,6 +189,7 @@ fn hole_is_truncated_unless_synced() {
             let expected = expected(first as u64, behind());
             let zeros = [&bytes[..from], &vec![0; to - from], &bytes[to..]].concat();
             let context = format!("records {} to {} zeroed", first + 1, last + 1);
+
             match expected {
                 Err(code) => is_refused(&context, &with_file(&disk, &name, &zeros), code),
                 Ok(kept) => {
@@ -189,6 +198,7 @@ fn hole_is_truncated_unless_synced() {
                     assert_eq!(bodies(&replayed), all_bodies(kept), "{context}");
                 }
             }
+
             if last + 1 < ends.len() {
                 let joined = [&bytes[..from], &bytes[to..]].concat();
                 is_refused(
@@ -237,6 +247,7 @@ fn read_error_fails_open_without_changes() {
     let bytes = disk.dump()[&last].clone();
     disk.plant(&last, &bytes[..bytes.len() - 1]);
     let before = disk.dump();
+
     for (fault, code) in [(ReadFault::Error, "KV-E123"), (ReadFault::Short, "KV-E101")] {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(disk.clone())));
         let mut refused = 0;
@@ -252,12 +263,14 @@ fn read_error_fails_open_without_changes() {
             assert_eq!(disk.dump(), before, "read {refused}");
             refused += 1;
         }
+
         let segments = before.keys().filter(|name| name.ends_with(".wal")).count() as u64;
         assert_eq!(
             refused,
             segments * 2 + 2,
             "headers, records, the search behind the torn one, the unproven end"
         );
+
         disk.plant(&last, &before[&last]);
     }
 }

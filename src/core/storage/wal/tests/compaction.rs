@@ -333,6 +333,7 @@ fn compaction_is_atomic_across_crashes() {
     };
     let dropped = |record: &Record| chosen.contains(&record.sequence) && !even(record);
     let compacted: Vec<Record> = all.iter().filter(|record| !dropped(record)).cloned().collect();
+
     let (mut inputs, mut outputs) = (0, 0);
     let mut check = |context: &str, image: &MemoryDisk| {
         let (wal, recovered, replayed) =
@@ -341,10 +342,12 @@ fn compaction_is_atomic_across_crashes() {
         assert!(found == all || found == compacted, "{context}: neither the inputs nor the output");
         *(if found == all { &mut inputs } else { &mut outputs }) += 1;
         assert_eq!((recovered.torn, recovered.last_sequence), (None, 40), "{context}");
+
         compaction(&wal, &closed(&wal), |_| true)
             .unwrap_or_else(|error| panic!("{context}: {error}"));
         assert_eq!(open(image, small()).unwrap().2.len(), found.len(), "{context}");
     };
+
     let scenario = |disk: Arc<FaultyDisk>| {
         let (wal, ..) = open_on(disk, small())?;
         compaction(&wal, &closed(&wal)[1..3], even)
@@ -353,6 +356,7 @@ fn compaction_is_atomic_across_crashes() {
     for (context, image) in crash_states(&start, scenario, reopen, 3) {
         check(&context, &image);
     }
+
     assert!(inputs >= 5, "{inputs} with the inputs, {outputs} with the output");
     assert!(outputs >= 3, "{inputs} with the inputs, {outputs} with the output");
 }

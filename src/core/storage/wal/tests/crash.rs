@@ -123,6 +123,7 @@ fn torn_and_garbage_tails_are_truncated() {
                 check_image(&context, &image, progress.synced..=progress.appended);
             });
         }
+
         assert!(torn > 10, "only {torn} tails were torn");
     }
 }
@@ -135,6 +136,7 @@ fn torn_real_files_are_truncated() {
         let directory = tempfile::tempdir().unwrap();
         let files: Arc<dyn Disk> = Arc::new(RealDisk::new(directory.path()).unwrap());
         let mut range = 0..=0;
+
         for step in [150, 80, 40] {
             let faulty = Arc::new(FaultyDisk::new(Arc::clone(&files)));
             faulty.crash_at(random() % step, CrashEffect::Half);
@@ -143,6 +145,7 @@ fn torn_real_files_are_truncated() {
                 range = progress.synced..=progress.appended;
             }
             faulty.power_loss_torn(&mut random).unwrap();
+
             let (_, recovered, replayed) =
                 open_on(Arc::clone(&files), options(policy, SEGMENT)).unwrap();
             let last = replayed.len() as u64;

@@ -12,10 +12,12 @@ use crate::storage::disk::DiskFile;
 fn concurrent_commits_lose_nothing() {
     const THREADS: u64 = 8;
     const EACH: u64 = 500;
+
     for policy in POLICIES {
         let (wal, faulty) = open_faulty(MemoryDisk::new(), options(policy, 10_000));
         let start = Barrier::new(THREADS as usize + 1);
         let done = AtomicBool::new(false);
+
         thread::scope(|scope| {
             let workers: Vec<_> = (0..THREADS)
                 .map(|thread| {
@@ -34,6 +36,7 @@ fn concurrent_commits_lose_nothing() {
                     })
                 })
                 .collect();
+
             scope.spawn(|| {
                 start.wait();
                 let mut time = Time::after_start(Duration::SECOND);
@@ -43,10 +46,12 @@ fn concurrent_commits_lose_nothing() {
                     thread::yield_now();
                 }
             });
+
             workers.into_iter().for_each(|worker| worker.join().unwrap());
             done.store(true, Ordering::Release);
         });
         drop(wal);
+
         let (_, _, replayed) = open_on(faulty, options(policy, 10_000)).unwrap();
         assert_eq!(replayed.len() as u64, THREADS * EACH);
         for thread in 0..THREADS {
@@ -68,6 +73,7 @@ fn syncs_never_overlap() {
     let disk = Arc::new(OneSync(MemoryDisk::new()));
     let (wal, ..) = open_on(disk, options(SyncPolicy::Interval, 2_000)).unwrap();
     let start = Barrier::new(3);
+
     thread::scope(|scope| {
         scope.spawn(|| {
             start.wait();

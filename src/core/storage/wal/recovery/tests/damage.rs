@@ -108,6 +108,7 @@ fn foreign_files_are_refused() {
         let disk = written(3, 1 << 20, &[]);
         disk.plant(&format!("node1/{name}"), &bytes);
         is_refused(name, &disk, "KV-E103");
+
         let before = disk.dump();
         assert_eq!(
             error(&disk, recover_prefix()).code(),
@@ -220,6 +221,7 @@ fn torn_tail_distinguishes_single_record() {
     first_gone[whole] ^= 1;
     let mut no_length = first_gone.clone();
     no_length[whole + 8..whole + 12].fill(0xff);
+
     for (what, bytes, is_one_record) in [
         ("several records behind a bad one", first_gone.clone(), false),
         ("the bad one alone", first_gone[..whole + length].to_vec(), true),

@@ -92,10 +92,12 @@ fn damaged_header_moves_whole_segment_aside() {
         let mut bytes = disk.dump()[&name].clone();
         bytes[20] ^= 1;
         let disk = with_file(&disk, &name, &bytes);
+
         // The segment is renamed rather than copied, so it needs no free space.
         let nearly_full = FaultyDisk::new(Arc::new(disk.clone()));
         nearly_full.set_room(Some(bytes.len() as u64 - 1));
         let (_, recovered, replayed) = open_on(Arc::new(nearly_full), recover_prefix()).unwrap();
+
         let good = first_of(&name) - 1;
         assert_eq!(
             (recovered.records, recovered.set_aside),
@@ -128,11 +130,13 @@ fn damaged_compacted_segment_keeps_prefix() {
     chosen.for_each(|at| compaction.keep(at).unwrap());
     wal.finish_compaction(compaction, &mut |_, _| {}).unwrap();
     let covered = first_of(&segment(&disk, 1)) - 1;
+
     let name = segment(&disk, 0);
     let mut bytes = disk.dump()[&name].clone();
     *bytes.iter_mut().nth_back(record::TRAILER_BYTES).unwrap() ^= 1;
     let disk = with_file(&disk, &name, &bytes);
     is_refused("compacted", &disk, "KV-E107");
+
     let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
     assert_eq!((recovered.records, recovered.last_sequence), (covered - 1, covered + 2));
     assert_eq!(bodies(&open(&disk, one_segment()).unwrap().2), bodies(&replayed));
@@ -167,6 +171,7 @@ fn crash_keeps_data_and_loss_marker() {
         bytes[20] ^= 1;
         (with_file(&disk, &name, &bytes), first_of(&name) - 1)
     };
+
     let cut_compaction = {
         let disk = written(18, 400, &[]);
         let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
@@ -177,6 +182,7 @@ fn crash_keeps_data_and_loss_marker() {
         let cut = &disk.dump()[&name][..replayed[2].0.offset as usize + 3];
         (with_file(&durable(&disk), &name, cut), 2)
     };
+
     for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header, cut_compaction] {
         let before = start.dump();
         let expected = all_bodies(good);
@@ -185,6 +191,7 @@ fn crash_keeps_data_and_loss_marker() {
             let failed = open_on(Arc::clone(&disk) as Arc<dyn Disk>, recover_prefix()).is_err();
             assert_eq!(failed, disk.crashed(), "no error of the disk is ignored");
         };
+
         let mut check = |context: &str, image: &MemoryDisk| {
             let kept = image.dump();
             for bytes in before.values() {
@@ -193,6 +200,7 @@ fn crash_keeps_data_and_loss_marker() {
                     "{context}: a file is gone"
                 );
             }
+
             match open(&image.after_kill(), one_segment()) {
                 Err(error) => {
                     assert!(
@@ -210,10 +218,12 @@ fn crash_keeps_data_and_loss_marker() {
                     opened += 1;
                 }
             }
+
             let (_, _, replayed) = open(image, recover_prefix()).unwrap();
             assert_eq!(bodies(&replayed)[..expected.len()], expected, "{context}");
             assert!(bodies(&replayed).ends_with(&lost()), "{context}");
         };
+
         for (context, image) in crash_states(&start, attempt, attempt, 2) {
             check(&context, &image);
         }
