@@ -288,8 +288,11 @@ impl KeyValueStore {
     /// ```
     pub fn recovery_notes(&self) -> Vec<String> {
         let inner = self.inner();
-        let later = inner.directory.iter().flat_map(|directory| directory.notes());
-        inner.notes.iter().cloned().chain(later).map(|note| format!("note: {note}")).collect()
+        let mut notes = inner.notes.clone();
+        if let Some(directory) = &inner.directory {
+            notes.extend(directory.notes());
+        }
+        notes.iter().map(|note| format!("note: {note}")).collect()
     }
 
     /// Skips the potentially slow fsync on drop, for a store whose files will be deleted.
@@ -320,7 +323,7 @@ impl KeyValueStore {
         // The stripe lock keeps this write from interleaving with an update of the key. Lock before
         // taking the version, because garbage collection uses the stripes to wait for all writes
         // with older versions.
-        let _shared = inner.stripes.share(key.token());
+        let _stripe = inner.stripes.lock_shared(key.token());
         Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }
 }

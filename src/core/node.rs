@@ -239,17 +239,18 @@ impl Node {
             is_alone: config.is_alone,
             newest_term: config.newest_term,
         };
-        let logged = startup.check_for_loss(now, &replica, &witness, &mut recovered);
+        let loss_recorded = startup.check_for_loss(now, &replica, &witness, &mut recovered);
         witness.retain(|node| node != id);
         // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the
         // missing records.
-        if !matches!(logged, Err(StorageError::DiskFull { .. })) {
-            logged?;
+        if !matches!(loss_recorded, Err(StorageError::DiskFull { .. })) {
+            loss_recorded?;
         }
 
-        let adopted = replica.topology();
+        // Begin a new run, with a clock that is past every recovered version.
+        let topology = replica.topology();
         let run = RunId(rng.next_u64());
-        let mut clock = recover_clock(now, id, &adopted, &recovered);
+        let mut clock = recover_clock(now, id, &topology, &recovered);
         if !config.is_first {
             clock.restart(run.0 as u16);
         }
@@ -259,7 +260,7 @@ impl Node {
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
         let mut agent =
-            Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
+            Agent::new(id, label, durable, topology, contact, config.agent, now.monotonic, random);
         agent.set_condition(replica.condition());
 
         let mut node = Node {
@@ -270,6 +271,8 @@ impl Node {
             late_answers: 0,
         };
 
+        // Pick up what the WAL left behind: its synced position, unfinished transactions, and TTLs
+        // that were set before the wall clock went back.
         node.update_claim();
         node.coordinator.schedule_sweep(now, &node.local);
         if recovered.newest.is_some_and(|newest| is_from_future(newest, now.wall)) {
@@ -302,6 +305,7 @@ impl Node {
         }
 
         let Envelope { from, run, wal, future, request_id, body, .. } = *envelope;
+        // Remember how far the sender's WAL is synced, to detect a later rollback.
         if !is_distrusted && let Some(claim) = wal {
             self.control.witness.observe(from, run, claim.synced);
         }
@@ -341,8 +345,8 @@ impl Node {
         if let Ok(Staged { reply: Reply::Fenced { newest, .. }, .. }) = &mut staged {
             *newest = self.local.clock.newest();
         }
-        let is_staged = staged.is_ok();
 
+        let is_staged = staged.is_ok();
         match staged {
             Ok(Staged { reply, durability: Durability::None }) => {
                 self.local.reply(from, id, Ok(reply))
@@ -403,9 +407,10 @@ impl Node {
             RequestId::Hint { id, sent, .. } => {
                 let membership = self.control.agent().membership();
                 let local = &mut self.local;
-                let newer = self.handoff.on_reply(now, local, membership, from, (id, sent), answer);
+                let newer_topology =
+                    self.handoff.on_reply(now, local, membership, from, (id, sent), answer);
                 // The target is in a newer epoch, so the hints must be sent again in that epoch.
-                if let Some(topology) = newer {
+                if let Some(topology) = newer_topology {
                     self.adopt(now, &topology);
                     self.handoff.deliver(now, &mut self.local, self.control.agent().membership());
                 }
@@ -469,7 +474,11 @@ impl Node {
             match deferred {
                 Deferred::Reply(to, request_id, reply) => {
                     replies += 1;
-                    self.local.reply(to, request_id, committed.clone().map(|()| reply));
+                    let answer = match &committed {
+                        Ok(()) => Ok(reply),
+                        Err(refusal) => Err(refusal.clone()),
+                    };
+                    self.local.reply(to, request_id, answer);
                 }
                 Deferred::Agent(write) => self.release_agent_write(now, &write, &committed),
             }
@@ -823,11 +832,11 @@ impl Startup<'_> {
 fn recover_clock(
     now: &Now,
     id: NodeId,
-    adopted: &Topology,
+    topology: &Topology,
     recovered: &RecoveredState,
 ) -> HybridClock {
     let mut clock = HybridClock::new(id);
-    clock.observe(now.wall, adopted.record().cleared_before);
+    clock.observe(now.wall, topology.record().cleared_before);
     clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
     clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
     clock

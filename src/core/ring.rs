@@ -99,6 +99,7 @@ impl Ring {
     /// no tokens. Takes expected O(1).
     #[doc(hidden)]
     pub fn owners(&self, token: Token) -> &Replicas {
+        // The index leads close to the first ring token at or after `token`. Scan the rest.
         let start = self.index.position(token);
         let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
         // Past the last token, wrap around to the first.
@@ -114,10 +115,10 @@ impl Ring {
     #[doc(hidden)]
     pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
         let mut moves = Vec::new();
-        let mut olds = self.ranges();
-        let mut news = next.ranges();
-        let mut old = olds.next();
-        let mut new = news.next();
+        let mut old_ranges = self.ranges();
+        let mut new_ranges = next.ranges();
+        let mut old = old_ranges.next();
+        let mut new = new_ranges.next();
         // Both lists cover all tokens in order, so the two current ranges always overlap. In that
         // overlap neither ring changes its replicas.
         while let (Some((old_range, old_owners)), Some((new_range, new_owners))) = (old, new) {
@@ -128,10 +129,10 @@ impl Ring {
             }
 
             if old_range.last == last {
-                old = olds.next();
+                old = old_ranges.next();
             }
             if new_range.last == last {
-                new = news.next();
+                new = new_ranges.next();
             }
         }
         moves
@@ -182,7 +183,7 @@ impl Ring {
 
     /// Returns true if `node` is a replica of every token of `range`.
     pub(crate) fn owns_all(&self, node: NodeId, range: TokenRange) -> bool {
-        // Each arc ends at a token of the ring.
+        // Owners change only at the ring's tokens, so check those within the range, and its end.
         let first = self.tokens.partition_point(|token| *token < range.first);
         let arc_ends = self.tokens[first..].iter().take_while(|token| **token < range.last);
         arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
@@ -193,6 +194,7 @@ impl Ring {
     /// range without replicas.
     #[doc(hidden)]
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
+        // The tokens after the last one wrap around, and have the owners of the first.
         let after_last = match self.tokens.last() {
             // No range follows a last token of `u64::MAX`.
             Some(last) => last.0.checked_add(1),
@@ -203,6 +205,7 @@ impl Ring {
             (range, self.owners.first().unwrap_or(&Replicas::NONE))
         });
 
+        // Every other range ends at a token, and begins right after the previous one.
         let mut first = Token(0);
         let between = self.tokens.iter().zip(&self.owners).map(move |(token, owners)| {
             let range = TokenRange { first, last: *token };
@@ -287,7 +290,7 @@ impl Ring {
     ///     ring.add_node_in_zone(name, 1.0, zone);
     /// }
     ///
-    /// let mut zones: Vec<_> = ring.replicas("apple").filter_map(|node| ring.zone(node)).collect();
+    /// let mut zones: Vec<_> = ring.replicas("apple").filter_map(|name| ring.zone(name)).collect();
     /// zones.sort();
     /// assert_eq!(zones, ["east", "north", "west"]);
     /// ```
@@ -337,7 +340,7 @@ impl Ring {
     }
 
     fn contains(&self, name: &str) -> bool {
-        self.nodes().any(|label| label == name)
+        self.nodes().any(|other| other == name)
     }
 
     /// Returns the zone with the fewest nodes, and among those the first by name.
@@ -483,14 +486,15 @@ impl PrefixIndex {
         let buckets = tokens.len().next_power_of_two().max(2);
         let shift = u64::BITS - buckets.trailing_zeros();
 
+        let mut first = Vec::with_capacity(buckets);
         let mut position = 0;
-        let first = (0..buckets as u64).map(|bits| {
-            while tokens.get(position).is_some_and(|token| token.0 >> shift < bits) {
+        for prefix in 0..buckets as u64 {
+            while position < tokens.len() && tokens[position].0 >> shift < prefix {
                 position += 1;
             }
-            position as u32
-        });
-        PrefixIndex { first: first.collect(), shift }
+            first.push(position as u32);
+        }
+        PrefixIndex { first: first.into(), shift }
     }
 
     /// Returns the position of the first token whose prefix is at least that of `token`.
@@ -516,28 +520,31 @@ pub fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
 /// number as two little-endian bytes. A higher weight adds tokens and moves none. Changing this
 /// moves every key of every cluster.
 fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Token> {
+    // All tokens share one buffer, in which only the vnode's number changes.
     let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
-    // Without its id, all its tokens would collide with those of the label's owner, and it would
-    // get no keys.
+    let number_bytes = member.label.len() + 1..member.label.len() + 3;
+
+    // A member that shares its label hashes its id too. Otherwise all its tokens would collide with
+    // those of the label's owner, and it would get no keys.
     if !owns_label {
         bytes.extend(member.id.0.to_le_bytes());
     }
     (0..member.vnodes).map(move |vnode| {
-        bytes[member.label.len() + 1..][..2].copy_from_slice(&vnode.to_le_bytes());
+        bytes[number_bytes.clone()].copy_from_slice(&vnode.to_le_bytes());
         Token(xxh3_64(&bytes))
     })
 }
 
 /// Returns the replicas of each token.
-fn replicas_by_token(placed: &[(Token, &Member)], replica_count: usize) -> Box<[Replicas]> {
+fn replicas_by_token(claims: &[(Token, &Member)], replica_count: usize) -> Box<[Replicas]> {
     // The first token follows the last one, so a first lap is needed to find its replicas.
     let mut chosen = Vec::new();
-    for (_, member) in placed.iter().rev() {
+    for (_, member) in claims.iter().rev() {
         put_first(&mut chosen, member, replica_count);
     }
 
-    let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
-    for (replicas, (_, member)) in owners.iter_mut().zip(placed).rev() {
+    let mut owners = vec![Replicas::NONE; claims.len()].into_boxed_slice();
+    for (replicas, (_, member)) in owners.iter_mut().zip(claims).rev() {
         put_first(&mut chosen, member, replica_count);
         *replicas = chosen.iter().map(|replica| replica.id).collect();
     }
@@ -551,10 +558,10 @@ fn put_first<'a>(replicas: &mut Vec<&'a Member>, first: &'a Member, replica_coun
 
     if replicas.len() > replica_count {
         // Drop the node with the most earlier nodes in its own zone, and the last among equals.
-        let rank = |at: usize| {
-            replicas[..at].iter().filter(|earlier| earlier.zone == replicas[at].zone).count()
+        let rank = |index: usize| {
+            replicas[..index].iter().filter(|earlier| earlier.zone == replicas[index].zone).count()
         };
-        if let Some(worst) = (0..replicas.len()).max_by_key(|&at| (rank(at), at)) {
+        if let Some(worst) = (0..replicas.len()).max_by_key(|&index| (rank(index), index)) {
             replicas.remove(worst);
         }
     }

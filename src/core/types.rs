@@ -271,13 +271,14 @@ impl FromStr for Version {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Version, &'static str> {
-        let mut parts = text.splitn(3, '.');
-        let mut parse = || {
-            let time = Time(parts.next()?.parse().ok()?);
-            let coordinator = NodeId(parts.next()?.parse().ok()?);
-            Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
-        };
-        parse().ok_or("expected time.coordinator.counter")
+        const EXPECTED: &str = "expected time.coordinator.counter";
+        let (time, rest) = text.split_once('.').ok_or(EXPECTED)?;
+        let (coordinator, counter) = rest.split_once('.').ok_or(EXPECTED)?;
+        Ok(Version {
+            time: Time(time.parse().map_err(|_| EXPECTED)?),
+            coordinator: NodeId(coordinator.parse().map_err(|_| EXPECTED)?),
+            counter: counter.parse().map_err(|_| EXPECTED)?,
+        })
     }
 }
 
@@ -318,16 +319,19 @@ impl Entry {
     /// does not raise it.
     #[inline]
     pub fn id(&self) -> Version {
-        self.lineage
-            .as_ref()
-            .and_then(|lineage| lineage.ids().first().copied())
-            .unwrap_or(self.version)
+        if let Some(lineage) = &self.lineage
+            && let Some(newest) = lineage.ids().first()
+        {
+            return *newest;
+        }
+        self.version
     }
 
     /// Returns the [id](Entry::id), or `None` if an update has stored the entry for a key that was
     /// never written.
     pub fn written_at(&self) -> Option<Version> {
-        Some(self.id()).filter(|id| *id > Version::ZERO)
+        let id = self.id();
+        if id > Version::ZERO { Some(id) } else { None }
     }
 
     /// Returns the pending write of an unfinished transaction. Until it is resolved, `value` is the
@@ -339,8 +343,8 @@ impl Entry {
 
     /// Returns the combined size of its value and its intent's value, in bytes.
     pub fn data_bytes(&self) -> usize {
-        let new = self.intent().and_then(|intent| intent.value.as_ref());
-        self.value.iter().chain(new).map(|value| value.len()).sum()
+        let intent_value = self.intent().and_then(|intent| intent.value.as_deref());
+        self.value.as_deref().unwrap_or_default().len() + intent_value.unwrap_or_default().len()
     }
 
     /// Applies a clear up to `cleared_before` to an entry that an update rewrote at a higher
@@ -350,6 +354,8 @@ impl Entry {
         if self.id() > cleared_before {
             return None;
         }
+
+        // The value was written before the clear. The intent stays if its transaction is newer.
         let intent = lineage.intent().filter(|intent| intent.transaction.version > cleared_before);
         Some(Entry { lineage: Some(lineage.with_intent(intent.cloned())), ..self.without_value() })
     }
@@ -369,6 +375,7 @@ impl Entry {
         self.version.cmp(&other.version).then_with(|| self.rank().cmp(&other.rank())).is_gt()
     }
 
+    /// Returns the tiebreakers of [`Entry::supersedes`], the most significant first.
     fn rank(&self) -> (bool, bool, Option<&[u8]>, Option<Time>) {
         (self.intent().is_none(), self.value.is_none(), self.value.as_deref(), self.expires)
     }
@@ -381,7 +388,8 @@ impl Entry {
 
     /// Returns the remaining TTL at `now`, if the value is visible and has one.
     pub fn ttl(&self, now: Time) -> Option<Duration> {
-        self.visible(now).and(self.expires).map(|at| at.since(now))
+        let expires = self.expires?;
+        if self.visible(now).is_some() { Some(expires.since(now)) } else { None }
     }
 }
 
@@ -576,13 +584,20 @@ impl Partition {
 
     /// Returns each pair (sender, receiver) whose messages are lost.
     pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
-        let sides = || self.sides.iter().enumerate();
-        let pairs = sides().flat_map(move |from| sides().map(move |to| (from, to)));
-        let cut = pairs
-            .filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
-        cut.flat_map(|((_, senders), (_, receivers))| {
-            senders.iter().flat_map(move |from| receivers.iter().map(move |to| (*from, *to)))
-        })
+        let mut cuts = Vec::new();
+        for (from_side, senders) in self.sides.iter().enumerate() {
+            for (to_side, receivers) in self.sides.iter().enumerate() {
+                let is_cut =
+                    if self.is_one_way { from_side < to_side } else { from_side != to_side };
+                if !is_cut {
+                    continue;
+                }
+                for &sender in senders {
+                    cuts.extend(receivers.iter().map(|&receiver| (sender, receiver)));
+                }
+            }
+        }
+        cuts.into_iter()
     }
 }
 

@@ -64,19 +64,20 @@ impl KeyValueStore {
     ) -> Result<(), Error> {
         let inner = self.enter(call)?;
         // Drain the iterator first, because user code must not run while a stripe is locked.
-        let checked = pairs
-            .map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
-        let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
+        let mut writes: Vec<(Key, Value)> = Vec::new();
+        for (key, value) in pairs {
+            writes.push((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?));
+        }
 
-        for chunk in pairs.chunks(CHUNK) {
+        for chunk in writes.chunks(CHUNK) {
             let tokens = || chunk.iter().map(|(key, _)| key.token());
             inner.reservations.wait(tokens());
-            let _shared = inner.stripes.share_each(tokens());
+            let _stripes = inner.stripes.lock_each_shared(tokens());
             let puts = chunk
                 .iter()
                 .map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
-            for stored in inner.put_all(puts, |op| inner.stored(op)) {
-                stored?;
+            for result in inner.put_all(puts, |op| inner.stored(op)) {
+                result?;
             }
         }
         Ok(())
@@ -113,19 +114,19 @@ impl KeyValueStore {
         for chunk in keys.chunks(CHUNK) {
             inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
-            let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
+            let _stripes = inner.stripes.lock_each_exclusive(chunk.iter().map(Key::token));
 
             let reads = inner.get_all(chunk, CacheMode::Peek, |op| inner.visible(op));
-            let old: Vec<_> = reads.into_iter().collect::<Result<_, _>>()?;
+            let old_entries: Vec<_> = reads.into_iter().collect::<Result<_, _>>()?;
 
-            let puts = chunk.iter().zip(&old).filter_map(|(key, old)| {
-                let tombstone = inner.removal(old.is_some())?;
+            let puts = chunk.iter().zip(&old_entries).filter_map(|(key, old)| {
+                let tombstone = inner.tombstone_if_needed(old.is_some())?;
                 Some((key.clone(), tombstone))
             });
-            for stored in inner.put_all(puts, |op| inner.stored(op)) {
-                stored?;
+            for result in inner.put_all(puts, |op| inner.stored(op)) {
+                result?;
             }
-            removed += old.iter().filter(|entry| entry.is_some()).count();
+            removed += old_entries.iter().filter(|entry| entry.is_some()).count();
         }
         Ok(removed)
     }

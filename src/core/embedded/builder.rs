@@ -32,7 +32,7 @@ pub struct Builder {
     settings: StoreSettings,
     directory: Option<PathBuf>,
     /// Separate from `settings`, because only explicit values must match an existing directory.
-    tokens: Option<u16>,
+    vnodes: Option<u16>,
     replicas: Option<u8>,
 }
 
@@ -43,7 +43,7 @@ impl Builder {
     ///
     /// The number is fixed when a directory is created.
     pub fn vnodes(self, vnodes: u16) -> Builder {
-        Builder { tokens: Some(vnodes), ..self }
+        Builder { vnodes: Some(vnodes), ..self }
     }
 
     /// Sets the number of servers that store each key: 1 to 7, by default 3. A store with fewer
@@ -182,12 +182,12 @@ impl Builder {
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {
-        let Builder { mut settings, directory, tokens, replicas } = self;
-        settings.tokens = tokens.unwrap_or(settings.tokens);
+        let Builder { mut settings, directory, vnodes, replicas } = self;
+        settings.vnodes = vnodes.unwrap_or(settings.vnodes);
         settings.replicas = replicas.unwrap_or(settings.replicas);
 
         let limits = [
-            ("vnodes", settings.tokens.into(), MAX_VNODES.into()),
+            ("vnodes", settings.vnodes.into(), MAX_VNODES.into()),
             ("replicas", settings.replicas.into(), MAX_REPLICAS),
             ("max_value", settings.max_value, MAX_VALUE_CAP),
         ];
@@ -200,7 +200,7 @@ impl Builder {
         let inner = match directory {
             None => open::in_memory(settings),
             Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
-            Some(path) => open::on_disk(&path, settings, (replicas, tokens))?,
+            Some(path) => open::on_disk(&path, settings, replicas, vnodes)?,
         };
         Ok(KeyValueStore::start(inner))
     }

@@ -63,9 +63,14 @@ pub fn check_outside(store: &StoreInner, call: &'static str) -> Result<(), Error
 #[cold]
 fn check_runs(store: &StoreInner, call: &'static str) -> Result<(), Error> {
     let run = RUNS.with(|runs| {
-        runs.borrow().iter().find(|(of, _)| ptr::eq(*of, store)).map(|(_, run)| run.clone())
+        runs.borrow()
+            .iter()
+            .find(|(address, _)| ptr::eq(*address, store))
+            .map(|(_, run)| run.clone())
     });
     let Some(run) = run else { return Ok(()) };
+
+    // An earlier failed step takes precedence over this refusal.
     run.check()?;
     let refusal = LibraryError::in_closure(run.method, call).into();
     run.fail(&format!("KeyValueStore::{call}"), &refusal);

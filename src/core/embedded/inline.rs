@@ -120,12 +120,12 @@ impl InlineDriver {
         finish: impl Fn(FinishedOp) -> T,
     ) -> Vec<T> {
         let mut ops = Vec::with_capacity(starts.size_hint().0);
-        let mut unplanned = None;
+        let mut plan_error = None;
         for start in starts.by_ref() {
             match start {
                 Ok(op) => ops.push(op),
                 Err(no_plan) => {
-                    unplanned = Some(no_plan);
+                    plan_error = Some(no_plan);
                     break;
                 }
             }
@@ -133,9 +133,11 @@ impl InlineDriver {
 
         self.run(&mut ops);
         let mut results: Vec<_> = ops.iter_mut().map(|op| finish(Ok(op))).collect();
-        if let Some(no_plan) = unplanned {
+        if let Some(no_plan) = plan_error {
             // One result for the operation without a plan, and one for each after it.
-            results.extend((0..=starts.count()).map(|_| finish(Err(no_plan))));
+            for _ in 0..=starts.count() {
+                results.push(finish(Err(no_plan)));
+            }
         }
         results
     }

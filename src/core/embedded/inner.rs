@@ -53,11 +53,9 @@ impl StoreInner {
         disk: Arc<dyn Disk>,
         directory: Option<Directory>,
     ) -> StoreInner {
+        let topology = Topology::empty(settings.replicas, settings.vnodes);
         StoreInner {
-            driver: InlineDriver::new(Arc::new(Topology::empty(
-                settings.replicas,
-                settings.tokens,
-            ))),
+            driver: InlineDriver::new(Arc::new(topology)),
             settings,
             stripes: LockStripes::new(),
             reservations: Reservations::new(),
@@ -113,13 +111,15 @@ impl StoreInner {
     /// Writes one entry. The caller must hold the key's stripe.
     #[inline]
     pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
-        self.stored(self.run(&mut self.driver.start_put(key, entry, self.settings.write_level)))
+        let mut put = self.driver.start_put(key, entry, self.settings.write_level);
+        self.stored(self.run(&mut put))
     }
 
     /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
     pub fn get(&self, key: Key, cache: CacheMode) -> Result<Option<Entry>, Error> {
-        self.visible(self.run(&mut self.driver.start_get(key, self.settings.read_level, cache)))
+        let mut get = self.driver.start_get(key, self.settings.read_level, cache);
+        self.visible(self.run(&mut get))
     }
 
     /// Runs one operation in place: it is too large to be moved on a hot path.
@@ -137,10 +137,8 @@ impl StoreInner {
         finish: impl Fn(FinishedOp) -> T,
     ) -> Vec<T> {
         let level = self.settings.write_level;
-        self.driver.start_and_run(
-            puts.map(|(key, entry)| self.driver.start_put(key, entry, level)),
-            finish,
-        )
+        let puts = puts.map(|(key, entry)| self.driver.start_put(key, entry, level));
+        self.driver.start_and_run(puts, finish)
     }
 
     /// Reads keys as a batch, and maps each get through `finish`.
@@ -151,10 +149,8 @@ impl StoreInner {
         finish: impl Fn(FinishedOp) -> T,
     ) -> Vec<T> {
         let level = self.settings.read_level;
-        self.driver.start_and_run(
-            keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache)),
-            finish,
-        )
+        let gets = keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache));
+        self.driver.start_and_run(gets, finish)
     }
 
     /// Returns the result of a put.
@@ -202,11 +198,11 @@ impl StoreInner {
 
     /// Syncs every WAL, whatever the policy. Tries all of them, and returns the first error.
     pub fn sync(&self) -> Result<(), StorageError> {
-        let mut synced: Result<(), StorageError> = Ok(());
+        let mut result: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
-            synced = synced.and(replica.store().sync());
+            result = result.and(replica.store().sync());
         }
-        synced
+        result
     }
 }
 
@@ -232,11 +228,11 @@ impl Drop for StoreInner {
             if store.boot() == self.settings.boot {
                 // This marks a clean shutdown: a WAL that ends with it is complete, even without an
                 // fsync.
-                let ended = store.log_boot(None);
+                let position = store.log_boot(None);
                 if may_sync {
                     let _ = store.sync();
-                } else if let Ok(end) = ended {
-                    let _ = store.commit(end);
+                } else if let Ok(position) = position {
+                    let _ = store.commit(position);
                 }
             }
         }

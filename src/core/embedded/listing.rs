@@ -1,7 +1,7 @@
 //! Counts, lists and iterates over the keys of all servers.
 
 use std::collections::HashMap;
-use std::{mem, vec};
+use std::vec;
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
@@ -182,27 +182,36 @@ impl KeyValueStore {
     }
 }
 
+impl Iter {
+    fn read_next_page(&mut self) {
+        let (page, more) = self.store.list(self.last.as_ref(), PAGE);
+        self.last = page.last().map(|listing| listing.key.clone());
+        self.page = page.into_iter();
+        self.more = more;
+    }
+}
+
 impl Iterator for Iter {
     type Item = Result<(Vec<u8>, Vec<u8>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
         // Yield the error only once, or a loop that skips errors would never end. No key is
         // consumed, so the iterator can continue after the closure.
-        let entered = self.store.enter("iter");
-        let was_refused = mem::replace(&mut self.is_refused, entered.is_err());
-        if let Err(error) = entered {
-            return if was_refused { None } else { Some(Err(error)) };
+        if let Err(error) = self.store.enter("iter") {
+            if self.is_refused {
+                return None;
+            }
+            self.is_refused = true;
+            return Some(Err(error));
         }
+        self.is_refused = false;
 
         loop {
             let Some(KeyListing { key, visible, .. }) = self.page.next() else {
                 if !self.more {
                     return None;
                 }
-                let (page, more) = self.store.list(self.last.as_ref(), PAGE);
-                self.last = page.last().map(|listed| listed.key.clone());
-                self.page = page.into_iter();
-                self.more = more;
+                self.read_next_page();
                 continue;
             };
 
@@ -224,6 +233,7 @@ impl Iterator for Iter {
 /// Counts the keys with a visible value. Once a count has found all copies in place, later ones
 /// only add up the servers' totals, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
+    // Use the servers' totals if this epoch is known to have every copy in place.
     let totals = ValueTotals::count(inner);
     if let Some(totals) = totals
         && inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0
@@ -233,6 +243,7 @@ pub fn count(inner: &StoreInner) -> u64 {
         return totals.values.div_ceil(totals.replicas);
     }
 
+    // Otherwise count the keys one by one.
     let mut keys = 0_u64;
     let mut has_all_copies = true;
     each_key(inner, |_, holders| {
@@ -242,8 +253,9 @@ pub fn count(inner: &StoreInner) -> u64 {
         }
     });
 
-    // The total is higher than `keys * replicas` if a server still has a value of a deleted key.
-    // The totals are read again, because a write or a ring change may have raced with the count.
+    // Record it if the totals would have given the same count. They are higher if a server still
+    // has a value of a deleted key. Read them again, in case a write or a ring change raced with
+    // the count.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
@@ -290,38 +302,26 @@ impl ValueTotals {
     }
 }
 
-/// Calls `see` with the token of each key that has a visible value, and the servers that hold a
+/// Calls `visit` with the token of each key that has a visible value, and the servers that hold a
 /// value of it. The order is arbitrary, which is six times as fast as a [`StoreScan`]. Two keys
 /// with the same 64-bit token count as one.
-pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
+pub fn each_key(inner: &StoreInner, mut visit: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
-    // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
-    let mut keys = HashMap::<Token, KeySummary, ByToken<32>>::default();
-    // A slice covers one table shard, which keeps the map small for the CPU cache.
-    for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
-        let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
-        // A slice is read within one epoch: a key that moves could be missed first at its new
-        // owner, then at its old one.
+    let mut keys = KeySummaries::default();
+
+    // Split the ring into 256 slices by the top byte of the token. A slice covers one table shard,
+    // which keeps the map small for the CPU cache.
+    for top_byte in 0..=u8::MAX {
+        let first = u64::from(top_byte) << 56;
+        let slice = TokenRange { first: Token(first), last: Token(first | (u64::MAX >> 8)) };
+
+        // Repeat until the slice is read within one epoch: a key that moves could be missed first
+        // at its new owner, then at its old one.
         loop {
             let topology = inner.topology();
             keys.clear();
             for replica in inner.driver.nodes().iter() {
-                replica.store().visit(slice, now, |key, version, visible| {
-                    // A server may not have heard of a clear yet.
-                    let visible = visible && version > topology.record().cleared_before;
-                    let summary = keys.entry(key.token()).or_insert(KeySummary {
-                        version,
-                        visible,
-                        holders: NodeList::NONE,
-                    });
-                    if (version, visible) > (summary.version, summary.visible) {
-                        summary.version = version;
-                        summary.visible = visible;
-                    }
-                    if visible {
-                        summary.holders.push(replica.id());
-                    }
-                });
+                summarize(replica, &topology, slice, now, &mut keys);
             }
             if inner.driver.topology().epoch() == topology.epoch() {
                 break;
@@ -329,10 +329,37 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
         }
 
         for (token, summary) in keys.iter().filter(|(_, summary)| summary.visible) {
-            see(*token, summary.holders.as_slice());
+            visit(*token, summary.holders.as_slice());
         }
     }
 }
+
+/// Merges the entries that `replica` has in `slice` into `keys`.
+fn summarize(
+    replica: &Replica,
+    topology: &Topology,
+    slice: TokenRange,
+    now: Time,
+    keys: &mut KeySummaries,
+) {
+    replica.store().visit(slice, now, |key, version, visible| {
+        // A server may not have heard of a clear yet.
+        let visible = visible && version > topology.record().cleared_before;
+        let first = KeySummary { version, visible, holders: NodeList::NONE };
+        let summary = keys.entry(key.token()).or_insert(first);
+
+        if (version, visible) > (summary.version, summary.visible) {
+            summary.version = version;
+            summary.visible = visible;
+        }
+        if visible {
+            summary.holders.push(replica.id());
+        }
+    });
+}
+
+/// The keys of one slice. Their top bits are all the same, so the hash is rotated by 32 bits.
+type KeySummaries = HashMap<Token, KeySummary, ByToken<32>>;
 
 /// The state of one key on all servers together.
 struct KeySummary {

@@ -18,9 +18,9 @@ const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
 
 /// Key locks, striped by token.
 ///
-/// A plain write locks its stripe shared. A read-modify-write locks it exclusively (*owns* it), so
-/// that no write can interleave. Reads take no lock. Multiple stripes are locked in ascending
-/// order, which prevents deadlocks.
+/// A plain write locks its stripe shared. A read-modify-write locks it exclusively, so that no
+/// write can interleave. Reads take no lock. Multiple stripes are locked in ascending order, which
+/// prevents deadlocks.
 #[derive(Debug)]
 pub struct LockStripes {
     locks: Box<[RwLock<()>]>,
@@ -32,39 +32,39 @@ impl LockStripes {
     }
 
     /// Locks the stripe of `token` for a plain write.
-    pub fn share(&self, token: Token) -> RwLockReadGuard<'_, ()> {
+    pub fn lock_shared(&self, token: Token) -> RwLockReadGuard<'_, ()> {
         self.locks[stripe(token)].read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the stripe of `token` for a read-modify-write.
-    pub fn own(&self, token: Token) -> RwLockWriteGuard<'_, ()> {
+    pub fn lock_exclusive(&self, token: Token) -> RwLockWriteGuard<'_, ()> {
         self.locks[stripe(token)].write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn share_each(
+    pub fn lock_each_shared(
         &self,
         tokens: impl IntoIterator<Item = Token>,
     ) -> Vec<RwLockReadGuard<'_, ()>> {
-        one_per_stripe(tokens).map(|token| self.share(token)).collect()
+        one_per_stripe(tokens).map(|token| self.lock_shared(token)).collect()
     }
 
-    pub fn own_each(
+    pub fn lock_each_exclusive(
         &self,
         tokens: impl IntoIterator<Item = Token>,
     ) -> Vec<RwLockWriteGuard<'_, ()>> {
-        one_per_stripe(tokens).map(|token| self.own(token)).collect()
+        one_per_stripe(tokens).map(|token| self.lock_exclusive(token)).collect()
     }
 
     /// Waits for in-flight writes, and blocks new ones until the guards are dropped.
-    pub fn own_all(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
-        self.own_each((0..STRIPES as u64).map(Token))
+    pub fn lock_all_exclusive(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
+        self.lock_each_exclusive((0..STRIPES as u64).map(Token))
     }
 
     /// Waits for in-flight writes, locking only one stripe at a time.
     pub fn wait_for_writes(&self) {
         for stripe in 0..STRIPES as u64 {
             // The lock is granted only after the writes that share the stripe have ended.
-            drop(self.own(Token(stripe)));
+            drop(self.lock_exclusive(Token(stripe)));
         }
     }
 }
@@ -124,14 +124,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owned_stripe_excludes_shared_writers() {
+    fn exclusive_stripe_excludes_shared_writers() {
         let stripes = LockStripes::new();
         let (here, elsewhere) = (Token(5), Token(6));
-        let first = stripes.share(here);
-        let second = stripes.share(here);
+        let first = stripes.lock_shared(here);
+        let second = stripes.lock_shared(here);
         assert!(stripes.locks[stripe(here)].try_write().is_err(), "two writers hold it");
         drop((first, second));
-        let owner = stripes.own(here);
+        let owner = stripes.lock_exclusive(here);
         assert!(stripes.locks[stripe(here)].try_read().is_err(), "an owner holds it");
         assert!(stripes.locks[stripe(elsewhere)].try_write().is_ok(), "another stripe is free");
         drop(owner);
@@ -139,9 +139,9 @@ mod tests {
     }
 
     #[test]
-    fn own_all_blocks_every_writer() {
+    fn locking_all_blocks_every_writer() {
         let stripes = LockStripes::new();
-        let all = stripes.own_all();
+        let all = stripes.lock_all_exclusive();
         assert!((0..STRIPES).all(|stripe| stripes.locks[stripe].try_read().is_err()));
         drop(all);
         assert!((0..STRIPES).all(|stripe| stripes.locks[stripe].try_write().is_ok()));
@@ -151,6 +151,6 @@ mod tests {
     fn batch_locks_each_stripe_once() {
         let stripes = LockStripes::new();
         let tokens = [7, 3, 7, 3 + STRIPES as u64, 3].map(Token);
-        assert_eq!(stripes.share_each(tokens.into_iter()).len(), 2);
+        assert_eq!(stripes.lock_each_shared(tokens.into_iter()).len(), 2);
     }
 }

@@ -45,32 +45,32 @@ pub fn in_memory(settings: StoreSettings) -> StoreInner {
     StoreInner::new(settings, Arc::new(MemoryDisk::new()), None)
 }
 
-/// Opens and recovers the store in `path`. Replica and vnode counts that the caller has `set` must
-/// match the directory.
+/// Opens and recovers the store in `path`. Replica and vnode counts that the caller has given
+/// explicitly must match the directory.
 pub fn on_disk(
     path: &Path,
     settings: StoreSettings,
-    set: (Option<u8>, Option<u16>),
+    given_replicas: Option<u8>,
+    given_vnodes: Option<u16>,
 ) -> Result<StoreInner, Error> {
     let manifest = Manifest {
         clock: ClockKind::Wall,
         replicas: settings.replicas,
-        vnodes: settings.tokens,
+        vnodes: settings.vnodes,
         cluster_uid: boot_id::random(),
         has_zones: false,
     };
     let (directory, labels) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;
-    let (given_replicas, given_tokens) = set;
-    directory.check_flags(given_replicas, given_tokens)?;
+    directory.check_flags(given_replicas, given_vnodes)?;
     if directory.is_new {
         // The store begins without servers, so there is nothing to wait for.
         directory.finish_creation()?;
     }
 
     // An existing directory keeps its original replica and vnode counts.
-    let Manifest { replicas, vnodes: tokens, .. } = directory.format;
-    let settings = StoreSettings { replicas, tokens, boot: Some(boot_id::id()), ..settings };
+    let Manifest { replicas, vnodes, .. } = directory.format;
+    let settings = StoreSettings { replicas, vnodes, boot: Some(boot_id::id()), ..settings };
     let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
     recover(inner, &labels)
 }
@@ -78,30 +78,32 @@ pub fn on_disk(
 /// Loads the server directories `labels` into an empty store, and finishes any interrupted ring
 /// change.
 pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
-    let mut found = StoreRecovery::default();
+    let mut recovery = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
-        found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
-        found.closed = directory.closed_wals()?;
+        recovery.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
+        recovery.closed = directory.closed_wals()?;
     }
+
+    // Replay each WAL. An incomplete one is an error only if it turns out to be needed.
     let mut incomplete = IncompleteWals::default();
     for label in labels {
-        if let Err(error) = found.open(&mut inner, label) {
+        if let Err(error) = recovery.open(&mut inner, label) {
             incomplete.defer(label, error)?;
         }
     }
 
     // The newest topology in any WAL decides which servers the store has.
-    let newest = found.topologies.iter().max_by_key(|topology| topology.epoch());
+    let newest = recovery.topologies.iter().max_by_key(|topology| topology.epoch());
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
     let members = newest.nodes();
     let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
     incomplete.refuse_needed(&members)?;
-    found.orphans.extend(incomplete.into_labels());
-    if found.topologies.is_empty() {
-        found.expect_empty_store(&inner)?;
+    recovery.orphans.extend(incomplete.into_labels());
+    if recovery.topologies.is_empty() {
+        recovery.expect_empty_store(&inner)?;
     }
-    found.open_joiner(&mut inner, &newest)?;
-    found.replace_missing(&mut inner, &newest)?;
+    recovery.open_joiner(&mut inner, &newest)?;
+    recovery.replace_missing(&mut inner, &newest)?;
 
     // The WALs are about to grow. If the clean-shutdown marker stayed, they would look foreign
     // after a crash.
@@ -111,7 +113,7 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
 
     // Install the servers, and remove the directories that the topology does not name.
     inner.driver.adopt(Arc::clone(&newest));
-    for (label, replica) in found.opened {
+    for (label, replica) in recovery.opened {
         let node = replica.id();
         inner.driver.insert(Arc::new(replica));
         if newest.label(node).is_none() {
@@ -119,14 +121,15 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
         }
     }
     inner.update_manifest();
-    for label in found.orphans.iter().chain(&found.removed) {
+    for label in recovery.orphans.iter().chain(&recovery.removed) {
         inner.remove_directory(label);
     }
 
     // A full disk does not fail the open, because the data can still be read.
-    let note = match inner.finish_recovery(&newest, found.cleared_before, found.closed.is_known()) {
+    let was_closed = recovery.closed.is_known();
+    let note = match inner.finish_recovery(&newest, recovery.cleared_before, was_closed) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
-        finished => finished?,
+        result => result?,
     };
     inner.notes.extend(note);
 
@@ -185,6 +188,7 @@ impl StoreInner {
         let Some(directory) = &self.directory else { return };
         let topology = self.topology();
         let nodes = self.driver.nodes();
+        // A WAL that has failed has no known end, and is left out.
         let wals = nodes.iter().filter_map(|replica| {
             let label = topology.label(replica.id())?.to_string();
             Some((label, replica.synced_state()?))
@@ -217,34 +221,38 @@ impl StoreInner {
     ) -> Result<Option<String>, Error> {
         // Each server must learn whether it may have lost data, even if another finds the disk
         // full.
-        let mut logged: Result<(), StorageError> = Ok(());
+        let mut result: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
-            logged = logged.and(self.begin_boot(replica));
+            result = result.and(self.begin_boot(replica));
         }
-        logged?;
+        result?;
 
+        // Bring all servers to one topology without a change in progress, and move foreign data to
+        // its owners.
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
-        let settled = self.finish_clear(&self.settled_topology()?, cleared_before)?;
+        let topology = self.settled_topology()?;
+        let topology = self.finish_clear(&topology, cleared_before)?;
         for node in self.servers_where(Replica::has_foreign_data) {
-            self.change(&settled, Change::HandOff(node))?;
+            self.change(&topology, Change::HandOff(node))?;
         }
 
+        // Restore the servers that may have lost writes.
         let mut restored: Vec<&str> = Vec::new();
         let mut possible_loss = false;
         for node in self.servers_where(Replica::is_recovering) {
-            possible_loss |= self.change(&settled, Change::Restore(node))?.possible_loss;
-            if let Some(label) = settled.label(node) {
+            possible_loss |= self.change(&topology, Change::Restore(node))?.possible_loss;
+            if let Some(label) = topology.label(node) {
                 restored.push(label);
             }
         }
 
         // An interrupted write must be on all of its replicas or on none. Otherwise a read could
         // miss it, and a later repair or ring change would bring it back.
-        if !was_closed && !settled.record().members.is_empty() {
+        if !was_closed && !topology.record().members.is_empty() {
             // No floor is raised, so equal replicas write nothing. Garbage is left to the
             // background thread.
-            let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
-            self.complete(&settled, repair)?;
+            let repair = RingChange::repair_before(Arc::clone(&topology), Time(0), self.now());
+            self.complete(&topology, repair)?;
         }
 
         self.finish_transactions()?;
@@ -253,14 +261,14 @@ impl StoreInner {
             return Ok(None);
         }
 
-        let nodes = list(&restored);
+        let names = list(&restored);
         let note = if possible_loss {
             format!(
-                "the last writes to {nodes} may be lost, as after a power loss; the replicas were \
+                "the last writes to {names} may be lost, as after a power loss; the replicas were \
                  merged, so only writes that none of them kept are gone"
             )
         } else {
-            format!("the lost writes of {nodes} were restored from the other replicas")
+            format!("the lost writes of {names} were restored from the other replicas")
         };
         Ok(Some(note))
     }
@@ -270,9 +278,9 @@ impl StoreInner {
     fn finish_clear(
         &self,
         topology: &Arc<Topology>,
-        logged: Option<Version>,
+        cleared_before: Option<Version>,
     ) -> Result<Arc<Topology>, Error> {
-        if let Some(version) = logged
+        if let Some(version) = cleared_before
             && version > topology.record().cleared_before
         {
             self.change(topology, Change::Clear(version))?;
@@ -324,9 +332,9 @@ impl StoreRecovery {
         }
 
         // Opening a directory without a WAL would create an empty one, and hide the data loss.
-        let number =
-            if Wal::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
-        let Some(node) = number else {
+        let node =
+            if Wal::exists(&*inner.disk, label)? { self.node_id(inner, label)? } else { None };
+        let Some(node) = node else {
             self.orphans.push(label.to_owned());
             return Ok(());
         };
@@ -354,7 +362,7 @@ impl StoreRecovery {
     }
 
     /// Returns the node id of server `label`, from the topologies found so far or from its own WAL.
-    fn number(
+    fn node_id(
         &mut self,
         inner: &mut StoreInner,
         label: &str,
@@ -375,11 +383,11 @@ impl StoreRecovery {
             self.check_origin(label, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
             self.topologies.push(topology);
         }
-        let number = self.find(label);
-        if number.is_none() && wal.is_recovering {
+        let node = self.find(label);
+        if node.is_none() && wal.is_recovering {
             self.emptied.push(label.to_owned());
         }
-        Ok(number)
+        Ok(node)
     }
 
     /// Fails if a WAL that ends with `topology` and `sequence` comes from a copy of the directory.
@@ -397,6 +405,7 @@ impl StoreRecovery {
         )
     }
 
+    /// Returns the highest node id that a topology found so far gives to exactly this name.
     fn find(&self, label: &str) -> Option<NodeId> {
         let members = self.topologies.iter().filter_map(|topology| topology.find(label));
         members.filter(|member| *member.label == *label).map(|member| member.id).max()
@@ -439,18 +448,21 @@ impl StoreRecovery {
         newest: &Topology,
     ) -> Result<(), StorageError> {
         for member @ Member { id, label, .. } in &newest.nodes() {
-            let found =
-                self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
+            let mut replicas = self.opened.iter().map(|(_, replica)| replica);
+            let replica = replicas.find(|replica| replica.id() == *id);
             // A member's WAL always contains a topology, so a WAL without one is not the original.
-            let was_member = newest.record().members.contains(member);
-            if found.is_some_and(|replica| !was_member || replica.topology().epoch() != Epoch(0)) {
+            // A joiner may not have logged one yet.
+            let is_joiner = !newest.record().members.contains(member);
+            if let Some(replica) = replica
+                && (is_joiner || replica.topology().epoch() != Epoch(0))
+            {
                 continue;
             }
             if !inner.settings.recover_prefix {
                 return Err(StorageError::missing_wal(label));
             }
 
-            match found {
+            match replica {
                 Some(replica) => replica.mark_recovering()?,
                 None => {
                     if let Some(directory) = &inner.directory {

@@ -45,18 +45,18 @@ impl StoreInner {
         guard: &RingGuard,
         last_in_sync: Option<WriteMark>,
     ) -> Result<Option<WriteMark>, Error> {
-        // The order matters: all writes before `quiet` must have finished for the mark to include
-        // their misses.
-        let quiet = self.quiet_time();
+        // The order matters: all writes before `quiet_time` must have finished for the mark to
+        // include their misses.
+        let quiet_time = self.quiet_time();
         let mark = self.write_mark();
         if mark.is_none() || mark != last_in_sync {
-            let moved = self.repair(guard)?;
+            let stats = self.repair(guard)?;
             // A server that the repair left out may still differ from the others.
-            return Ok(if moved.left_out.is_empty() { mark } else { None });
+            return Ok(if stats.left_out.is_empty() { mark } else { None });
         }
 
         let topology = self.settled_topology()?;
-        let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now());
+        let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet_time, self.now());
         self.complete(&topology, collection)?;
         Ok(last_in_sync)
     }
@@ -89,14 +89,14 @@ impl StoreInner {
 
     /// Returns the total number of entries, and how many are garbage, or will be when they expire.
     fn gc_counts(&self) -> (u64, u64) {
-        let mut held = 0;
+        let mut entries = 0;
         let mut garbage = 0;
         for replica in self.driver.nodes().iter() {
-            let (its_held, its_garbage) = replica.store().gc_counts();
-            held += its_held;
-            garbage += its_garbage;
+            let (server_entries, server_garbage) = replica.store().gc_counts();
+            entries += server_entries;
+            garbage += server_garbage;
         }
-        (held, garbage)
+        (entries, garbage)
     }
 }
 
@@ -106,43 +106,48 @@ pub struct GcSchedule {
     /// The mark at which all servers were last equal.
     last_in_sync: Option<WriteMark>,
     /// The garbage that the last pass left for a later one.
-    left: u64,
-    /// The time of the next scheduled pass. Only garbage far above `left` triggers an earlier one.
+    garbage_left: u64,
+    /// The time of the next scheduled pass. Only garbage far above `garbage_left` triggers an
+    /// earlier one.
     next_pass: Time,
-    /// The most entries held since memory was last returned to the system.
+    /// The highest number of entries since memory was last returned to the system.
     peak: u64,
-    /// The entries held at the last step.
-    held: u64,
+    /// The number of entries at the last step.
+    last_entries: u64,
 }
 
 impl GcSchedule {
     /// Collects garbage, and returns free memory to the system, if either is due.
     pub fn step(&mut self, inner: &StoreInner) {
-        let (held, garbage) = inner.gc_counts();
+        let (entries, garbage) = inner.gc_counts();
         let started = inner.now();
 
         // While the number of entries still falls, more memory is about to become free.
-        let is_falling = held < self.held;
-        self.peak = self.peak.max(held);
-        self.held = held;
-        if !is_falling && self.peak - held > (held + MIN_GARBAGE) / TRIM_DIVISOR {
-            self.peak = held;
+        let is_falling = entries < self.last_entries;
+        self.peak = self.peak.max(entries);
+        self.last_entries = entries;
+        let purged = self.peak - entries;
+        if !is_falling && purged > (entries + MIN_GARBAGE) / TRIM_DIVISOR {
+            self.peak = entries;
             return_free_memory();
         }
 
         // A pass scans all entries. Waiting until a fixed fraction is garbage bounds the cost per
         // purged entry.
-        let threshold = self.left * GROWTH_FACTOR + held / GARBAGE_DIVISOR + MIN_GARBAGE;
-        if garbage == 0 || (started < self.next_pass && garbage <= threshold) {
+        let threshold = self.garbage_left * GROWTH_FACTOR + entries / GARBAGE_DIVISOR + MIN_GARBAGE;
+        let is_due = started >= self.next_pass || garbage > threshold;
+        if garbage == 0 || !is_due {
             return;
         }
 
         let Some(guard) = inner.ring_lock.try_in_background() else { return };
         // A WAL that has failed reports it to the next writer.
         self.last_in_sync = inner.collect_garbage(&guard, self.last_in_sync).ok().flatten();
+
+        // Schedule the next pass.
         let ended = inner.now();
-        let (_, left) = inner.gc_counts();
-        self.left = left;
+        let (_, garbage_left) = inner.gc_counts();
+        self.garbage_left = garbage_left;
         let pause = (ended.since(started) * PAUSE_FACTOR).max(MIN_PAUSE);
         self.next_pass = ended + pause;
     }

@@ -85,23 +85,24 @@ impl Reservations {
     ) -> MutexGuard<'a, Queue> {
         loop {
             let now = self.clock.now();
-            let mut left = Duration::ZERO;
+            let mut wait = Duration::ZERO;
             for (_, earlier) in queue.by_ticket.range(..ticket) {
                 if earlier.tokens.is_disjoint(tokens) {
                     continue;
                 }
-                left = match earlier.ends {
-                    Some(ends) => left.max(ends.since(now)),
+                let time_left = match earlier.ends {
+                    Some(ends) => ends.since(now),
                     // A lease that has not begun has all its time left.
-                    None => left.max(LEASE),
+                    None => LEASE,
                 };
+                wait = wait.max(time_left);
             }
-            if left == Duration::ZERO {
+            if wait == Duration::ZERO {
                 return queue;
             }
 
-            let woken = self.released.wait_timeout(queue, left.into());
-            (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
+            let result = self.released.wait_timeout(queue, wait.into());
+            (queue, _) = result.unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -115,8 +116,8 @@ impl Reservations {
 
         let mut queue = self.wait_for_earlier(queue, ticket, tokens);
         let ends = self.clock.now() + LEASE;
-        if let Some(own) = queue.by_ticket.get_mut(&ticket) {
-            own.ends = Some(ends);
+        if let Some(reservation) = queue.by_ticket.get_mut(&ticket) {
+            reservation.ends = Some(ends);
         }
         ticket
     }
@@ -124,9 +125,9 @@ impl Reservations {
     /// Adds keys to a reservation. Returns false if its lease is over.
     fn extend(&self, ticket: u64, tokens: &BTreeSet<Token>) -> bool {
         let mut queue = self.lock();
-        let Some(own) = queue.by_ticket.get_mut(&ticket) else { return false };
-        own.tokens.extend(tokens);
-        own.ends.is_some_and(|ends| self.clock.now() < ends)
+        let Some(reservation) = queue.by_ticket.get_mut(&ticket) else { return false };
+        reservation.tokens.extend(tokens);
+        reservation.ends.is_some_and(|ends| self.clock.now() < ends)
     }
 
     fn release(&self, ticket: u64) {
@@ -175,9 +176,13 @@ impl<'a> Retries<'a> {
         let tokens: BTreeSet<_> = tokens.into_iter().collect();
         // A conflict within the lease comes from a write that was in progress, or from a key that
         // is new in this run.
-        if self.ticket.is_some_and(|ticket| self.reservations.extend(ticket, &tokens)) {
+        if let Some(ticket) = self.ticket
+            && self.reservations.extend(ticket, &tokens)
+        {
             return Ok(());
         }
+
+        // There is no lease, or it has run out. Queue for a new one.
         self.release();
         if self.leases == MAX_LEASES {
             return Err(LibraryError::too_many_conflicts(self.conflicts).into());

@@ -110,7 +110,7 @@ impl KeyValueStore {
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("remove_server")?;
-        was_there(inner.remove(&inner.ring_lock.wait(), label))
+        server_existed(inner.remove(&inner.ring_lock.wait(), label))
     }
 
     /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes
@@ -129,7 +129,7 @@ impl KeyValueStore {
     /// ```
     pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.enter("try_remove_server")?;
-        was_there(inner.remove(&inner.try_ring_lock()?, label))
+        server_existed(inner.remove(&inner.try_ring_lock()?, label))
     }
 
     /// Returns the servers' names, sorted. An addition or a removal shows only once it is complete.
@@ -232,7 +232,7 @@ impl KeyValueStore {
     /// ```
     pub fn clear(&self) -> Result<(), Error> {
         let inner = self.enter("clear")?;
-        let _alone = inner.ring_lock.wait();
+        let _guard = inner.ring_lock.wait();
         let topology = inner.changeable_topology()?;
         inner.publish_empty_ring(&topology)?;
         for member in &topology.record().members {
@@ -279,11 +279,8 @@ impl StoreInner {
         // An old directory of that name is moved aside first, because a failed join deletes the
         // directory.
         self.vacate(label)?;
-        let opened = self.open_joiner(&member);
-        if opened.is_err() {
-            self.remove_directory(label);
-        }
-        self.admit(&topology, member, opened?)?;
+        let replica = self.open_joiner(&member).inspect_err(|_| self.remove_directory(label))?;
+        self.admit(&topology, member, replica)?;
         Ok(true)
     }
 
@@ -298,11 +295,11 @@ impl StoreInner {
         // The replica must be reachable before the change publishes a topology that names it.
         self.driver.insert(Arc::new(replica));
 
-        let joined = self.change(topology, Change::Add(member.clone()));
-        if joined.is_err() {
+        if let Err(error) = self.change(topology, Change::Add(member.clone())) {
             self.retire_if_known(member.id, &member.label);
+            return Err(error);
         }
-        joined?;
+
         // If this fails, the next recovery brings FORMAT up to date.
         self.update_manifest();
         Ok(())
@@ -333,7 +330,7 @@ impl StoreInner {
     /// fence, so the count is exact and a refused removal is invisible to other threads. After a
     /// removal, the fence refuses the blocked writes.
     fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
-        let _alone = self.stripes.own_all();
+        let _stripes = self.stripes.lock_all_exclusive();
         self.check_removal(topology, last)?;
 
         // A WAL that has failed could not record that its server is gone.
@@ -409,6 +406,7 @@ impl StoreInner {
             self.retire_if_known(*node, label);
         }
 
+        // If one remains, report the WAL failure that keeps it.
         let nodes = self.driver.nodes();
         let leftover = nodes.iter().find(|replica| topology.label(replica.id()).is_none());
         let Some(leftover) = leftover else { return Ok(topology) };
@@ -421,11 +419,11 @@ impl StoreInner {
     /// Finishes any change that a panic or a crash interrupted, removes the server that it leaves
     /// behind, and returns the resulting topology. The caller must hold the ring lock.
     pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
-        let found = self.topology();
-        if found.stage().is_some() {
+        let topology = self.topology();
+        if topology.stage().is_some() {
             // An abort also ends the change, and restores the old ring.
-            self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
-            for member in found.nodes() {
+            self.drive(&topology, RingChange::resume(Arc::clone(&topology), self.now()))?;
+            for member in topology.nodes() {
                 if self.topology().label(member.id).is_none() {
                     self.retire(member.id, &member.label);
                 }
@@ -479,10 +477,14 @@ impl StoreInner {
     /// is no other server.
     fn is_known_to_others(&self, node: NodeId, topology: &Topology) -> bool {
         let nodes = self.driver.nodes();
-        let mut others =
-            nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
-        others.peek().is_none()
-            || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
+        let mut has_others = false;
+        for other in nodes.iter().filter(|other| other.id() != node) {
+            has_others = true;
+            if other.store().epoch() >= topology.epoch() && other.store().sync().is_ok() {
+                return true;
+            }
+        }
+        !has_others
     }
 
     /// Removes a server that has left the topology, and its files. Waits for calls that still use
@@ -499,12 +501,13 @@ impl StoreInner {
     /// Removes a server's files, or moves them aside during recovery. If that fails, the next
     /// recovery moves them aside.
     pub fn remove_directory(&self, label: &str) {
-        if self.update_manifest() {
-            let _ = match &self.directory {
-                Some(directory) => directory.remove_node(label),
-                None => Wal::remove(&*self.disk, label),
-            };
+        if !self.update_manifest() {
+            return;
         }
+        let _ = match &self.directory {
+            Some(directory) => directory.remove_node(label),
+            None => Wal::remove(&*self.disk, label),
+        };
     }
 
     /// Records in FORMAT whether there are servers. Returns false if it failed to record that there
@@ -532,7 +535,7 @@ fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
 }
 
 /// Maps a successful removal to true, and an unknown server to false.
-fn was_there(removed: ChangeResult<()>) -> Result<bool, Error> {
+fn server_existed(removed: ChangeResult<()>) -> Result<bool, Error> {
     match removed {
         Ok(()) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),

@@ -8,7 +8,7 @@ use crate::types::{DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, Level};
 /// The settings in force.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
-    pub tokens: u16,
+    pub vnodes: u16,
     pub replicas: u8,
     pub cache: CacheLimit,
     pub sync: SyncPolicy,
@@ -25,7 +25,7 @@ pub struct StoreSettings {
 impl Default for StoreSettings {
     fn default() -> StoreSettings {
         StoreSettings {
-            tokens: 150,
+            vnodes: 150,
             replicas: DEFAULT_REPLICAS,
             cache: CacheLimit::Bytes(32 << 20),
             sync: SyncPolicy::default(),

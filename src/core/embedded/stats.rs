@@ -53,7 +53,7 @@ pub struct ServerStats {
 #[derive(Default)]
 struct ServerCounts {
     /// The keys for which it holds a value.
-    held: u64,
+    values: u64,
     /// The keys for which it is the primary.
     primaries: u64,
 }
@@ -83,7 +83,7 @@ impl KeyValueStore {
             keys += 1;
             copies += holders.len() as u64;
             for holder in holders {
-                counts.entry(*holder).or_default().held += 1;
+                counts.entry(*holder).or_default().values += 1;
             }
             if let Some(primary) = topology.replicas(token).as_slice().first() {
                 counts.entry(*primary).or_default().primaries += 1;
@@ -93,18 +93,18 @@ impl KeyValueStore {
         let mut servers = Vec::new();
         for member in &topology.record().members {
             // Another thread may have removed the server since the topology was read.
-            let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats());
-            let stored = stored.unwrap_or_default();
-            let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
+            let stats = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats());
+            let stats = stats.unwrap_or_default();
+            let ServerCounts { values, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
                 label: member.label.to_string(),
                 vnodes: member.vnodes,
-                keys: held,
+                keys: values,
                 primaries,
                 share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
-                cache_hits: stored.hits,
-                cache_misses: stored.misses,
-                log_bytes: stored.log_bytes,
+                cache_hits: stats.hits,
+                cache_misses: stats.misses,
+                log_bytes: stats.log_bytes,
             });
         }
         servers.sort_unstable_by(|a, b| a.label.cmp(&b.label));

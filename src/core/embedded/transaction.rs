@@ -74,8 +74,8 @@ impl Txn<'_> {
         self.step("ttl", key.as_ref(), |txn, key| {
             let found = txn.read(&key, CacheMode::Fill)?;
             let now = txn.inner.now();
-            let left = found.expires(now).map(|at| at.since(now).into());
-            Ok(found.value.map(|_| left))
+            let time_left = found.expires(now).map(|at| at.since(now).into());
+            if found.value.is_some() { Ok(Some(time_left)) } else { Ok(None) }
         })
     }
 
@@ -148,18 +148,21 @@ impl Txn<'_> {
         })
     }
 
-    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method
+    /// Does the `work` of `method`, unless an earlier step has failed. Every public method
     /// goes through here, so that no error can be ignored.
     fn step<T>(
         &mut self,
-        name: &str,
+        method: &str,
         key: &[u8],
         work: impl FnOnce(&mut Self, Key) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.run.check()?;
-        let result = Key::new(key).map_err(Error::from).and_then(|key| work(self, key));
+        let result = match Key::new(key) {
+            Ok(key) => work(self, key),
+            Err(error) => Err(error.into()),
+        };
         if let Err(cause) = &result {
-            self.run.fail(&format!("{name} {}", escape::abbreviated(key)), cause);
+            self.run.fail(&format!("{method} {}", escape::abbreviated(key)), cause);
         }
         result
     }
@@ -249,29 +252,36 @@ impl KeyValueStore {
             let run = ClosureRun::new("transaction");
             let mut txn = Txn { inner, draft: TransactionDraft::default(), run: run.clone() };
             let result = run.call(inner, || body(&mut txn));
-            let steps = run.check();
+            let step_result = run.check();
 
-            let mut transaction = txn.draft.into_transaction();
             // Validate a failed run too, because an inconsistent snapshot may have caused its
             // error.
-            if result.is_err() || steps.is_err() {
+            let mut transaction = txn.draft.into_transaction();
+            if result.is_err() || step_result.is_err() {
                 transaction.writes.clear();
             }
+
             let tokens: Vec<Token> = transaction.keys().into_iter().map(Key::token).collect();
             retries.wait_to_write(transaction.writes.keys().map(Key::token));
             // The stripes are released before the user's code converts an error or drops a result.
-            let committed = {
-                let _alone = inner.stripes.own_each(tokens.iter().copied());
+            let commit_result = {
+                let _stripes = inner.stripes.lock_each_exclusive(tokens.iter().copied());
                 inner.commit(transaction)
             };
 
-            match (committed, steps) {
-                (Err(ClusterError::ConditionFailed { .. }), _) => retries.on_conflict(tokens)?,
-                // The failed step takes precedence over a validation error.
-                (_, Err(failure)) => return result.and_then(|_| Err(failure.into())),
-                (Err(error), Ok(())) => return Err(Error::from(error).into()),
-                (Ok(_), Ok(())) => return result,
+            // After a conflict, run the closure again.
+            if let Err(ClusterError::ConditionFailed { .. }) = commit_result {
+                retries.on_conflict(tokens)?;
+                continue;
             }
+
+            // A failed step takes precedence over a commit error. If the closure propagated the
+            // failure, its own error is returned.
+            if let Err(failure) = step_result {
+                return result.and_then(|_| Err(failure.into()));
+            }
+            commit_result.map_err(Error::from)?;
+            return result;
         }
     }
 }
@@ -293,8 +303,8 @@ impl StoreInner {
     pub fn read_past_intent(&self, key: &Key) -> Result<Option<Entry>, ClusterError> {
         // A commit takes this lock after its stripes, so the caller may hold any stripe.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
-        let started = &mut self.driver.start_get(key.clone(), self.majority(), CacheMode::Peek);
-        let op = planned(self.run(started), ReadOrWrite::Read)?;
+        let mut get = self.driver.start_get(key.clone(), self.majority(), CacheMode::Peek);
+        let op = planned(self.run(&mut get), ReadOrWrite::Read)?;
         let entry = match op.take_outcome() {
             Ok(Outcome::Found { entry, .. }) => entry,
             failed => return Err(self.error(op, &failed, ReadOrWrite::Read)),
@@ -302,23 +312,23 @@ impl StoreInner {
         let Some(entry) = entry else { return Ok(None) };
         let Some(intent) = entry.intent() else { return Ok(Some(entry)) };
 
-        // A disk has failed during its commit. The intent stays, because writing the key would need
-        // its stripe.
-        let decided = self.run_procedure(Procedure::decide(intent.transaction));
-        let is_committed = decided.map_err(|failure| self.transaction_error(failure.into()))?;
-        Ok(Some(if is_committed {
-            Entry::new(intent.value.clone(), entry.version, intent.expires)
-        } else {
-            entry
-        }))
+        // The intent has outlived its commit, so a disk has failed. Find out whether it counts, but
+        // leave it in place, because writing the key would need its stripe.
+        let decision = self.run_procedure(Procedure::decide(intent.transaction));
+        let is_committed = decision.map_err(|failure| self.transaction_error(failure.into()))?;
+        if !is_committed {
+            return Ok(Some(entry));
+        }
+        Ok(Some(Entry::new(intent.value.clone(), entry.version, intent.expires)))
     }
 
     /// Finishes the transactions that a crash has interrupted. Nothing else may write meanwhile.
     pub fn finish_transactions(&self) -> Result<(), ClusterError> {
         let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
+            let unfinished = store.unfinished();
             for (transaction, keys) in
-                store.transactions_of(store.unfinished().iter().map(|(key, _)| key))?
+                store.transactions_of(unfinished.iter().map(|(key, _)| key))?
             {
                 transactions.entry(transaction).or_default().extend(keys);
             }
@@ -361,22 +371,23 @@ impl StoreInner {
         let level = self.majority();
         let gets =
             steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));
-        let olds = self.driver.start_and_run(gets, found);
+        let reads = self.driver.start_and_run(gets, get_result);
 
+        // Apply each step to the entry that it has read, assuming that its write will succeed.
         let mut results = Vec::with_capacity(steps.len());
         let mut writes = Vec::new();
-        for ((key, step), old) in steps.iter().zip(olds) {
-            let old = match old {
+        for (index, ((key, step), read)) in steps.iter().zip(reads).enumerate() {
+            let old = match read {
                 Ok(old) => old,
                 Err(outcome) => {
-                    results
-                        .push(Err(Box::new(StepFailure { key: key.clone(), outcome: *outcome })));
+                    let failure = StepFailure { key: key.clone(), outcome: *outcome };
+                    results.push(Err(Box::new(failure)));
                     continue;
                 }
             };
-            let success = match self.successor_by(step, &old) {
+            let success = match self.apply_step(step, &old) {
                 Some(next) => {
-                    writes.push((results.len(), key.clone(), next.clone()));
+                    writes.push((index, key.clone(), next.clone()));
                     StepSuccess { entry: next, has_written: true }
                 }
                 None => StepSuccess { entry: old, has_written: false },
@@ -388,7 +399,7 @@ impl StoreInner {
         let puts = writes
             .iter()
             .map(|(_, key, entry)| self.driver.start_put(key.clone(), entry.clone(), level));
-        let outcomes = self.driver.start_and_run(puts, stored);
+        let outcomes = self.driver.start_and_run(puts, put_result);
         for ((index, key, _), outcome) in writes.into_iter().zip(outcomes) {
             if let Err(outcome) = outcome {
                 results[index] = Err(Box::new(StepFailure { key, outcome: *outcome }));
@@ -397,8 +408,8 @@ impl StoreInner {
         results
     }
 
-    /// Returns the entry that a step writes in place of `old`.
-    fn successor_by(&self, step: &KeyStep, old: &Entry) -> Option<Entry> {
+    /// Returns the entry that a step writes in place of `old`, or `None` if it writes nothing.
+    fn apply_step(&self, step: &KeyStep, old: &Entry) -> Option<Entry> {
         let (value, expires) = match step {
             KeyStep::Get => return None,
             KeyStep::Put { value, expires } => (value.clone(), *expires),
@@ -407,14 +418,13 @@ impl StoreInner {
                 change.apply(Some(old), self.now(), *expires).ok()?
             }
             KeyStep::Intent(change) => {
-                let next = change.apply(old, self.driver.clock().version())?;
+                let mut next = change.apply(old, self.driver.clock().version())?;
                 // The embedded store never retries a step, so a new value needs no lineage. Without
                 // one it can be cached.
-                return Some(if next.id() == next.version {
-                    Entry { lineage: None, ..next }
-                } else {
-                    next
-                });
+                if next.id() == next.version {
+                    next.lineage = None;
+                }
+                return Some(next);
             }
         };
         Some(Entry::new(value, self.driver.clock().version(), expires))
@@ -425,7 +435,7 @@ impl StoreInner {
 type Failure = Box<Result<Outcome, Unavailable>>;
 
 /// Returns the entry that a get has found; for a missing key, a tombstone at its floor.
-fn found(op: FinishedOp) -> Result<Entry, Failure> {
+fn get_result(op: FinishedOp) -> Result<Entry, Failure> {
     let op = op.map_err(|no_plan| Box::new(Err(no_plan.into())))?;
     match op.take_outcome() {
         Ok(Outcome::Found { entry, .. }) => Ok(entry.unwrap_or(Entry::new(None, op.floor(), None))),
@@ -435,7 +445,7 @@ fn found(op: FinishedOp) -> Result<Entry, Failure> {
     }
 }
 
-fn stored(op: FinishedOp) -> Result<(), Failure> {
+fn put_result(op: FinishedOp) -> Result<(), Failure> {
     let op = op.map_err(|no_plan| Box::new(Err(no_plan.into())))?;
     match op.take_outcome() {
         Ok(Outcome::Stored { .. }) => Ok(()),

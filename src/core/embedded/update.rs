@@ -29,7 +29,7 @@ impl KeyValueStore {
         let inner = self.enter("remove")?;
         inner.update(key.as_ref(), |old| {
             let existed = old.is_some();
-            Ok((inner.removal(existed), existed))
+            Ok((inner.tombstone_if_needed(existed), existed))
         })
     }
 
@@ -95,7 +95,7 @@ impl KeyValueStore {
             }
             let next = match new {
                 Some(value) => Some(inner.entry(Some(value), None)),
-                None => inner.removal(old.is_some()),
+                None => inner.tombstone_if_needed(old.is_some()),
             };
             Ok((next, true))
         })
@@ -134,21 +134,21 @@ impl KeyValueStore {
         let mut retries = Retries::new(&inner.reservations);
         loop {
             // Run `change` without the key's lock, then write only if the value is still the same.
-            let seen = inner.get(key.clone(), CacheMode::Peek)?.and_then(|entry| entry.value);
+            let input = inner.get(key.clone(), CacheMode::Peek)?.and_then(|entry| entry.value);
             let run = ClosureRun::new("update");
-            let new = run.call(inner, || change(seen.as_deref()));
+            let new = run.call(inner, || change(input.as_deref()));
             run.check()?;
 
             retries.wait_to_write([key.token()]);
             let is_done = inner.read_and_write(key.clone(), |old| {
                 // `change` has seen only the value, so a newer version of the same value is no
                 // conflict.
-                if old.and_then(|old| old.value.as_ref()) != seen.as_ref() {
+                if old.and_then(|old| old.value.as_ref()) != input.as_ref() {
                     return Ok((None, false));
                 }
                 let next = match &new {
                     Some(value) => Some(inner.successor(old, value)?),
-                    None => inner.removal(old.is_some()),
+                    None => inner.tombstone_if_needed(old.is_some()),
                 };
                 Ok((next, true))
             })?;
@@ -180,15 +180,14 @@ impl KeyValueStore {
         let inner = self.enter("increment")?;
         let key = key.as_ref();
         inner.update(key, |old| {
-            let name = || key.escape_ascii().to_string();
+            let key_text = || key.escape_ascii().to_string();
             let number = match old.and_then(|old| old.value.as_deref()) {
-                Some(text) => {
-                    parse_integer(text).ok_or_else(|| ClusterError::NotANumber { key: name() })?
-                }
+                Some(text) => parse_integer(text)
+                    .ok_or_else(|| ClusterError::NotANumber { key: key_text() })?,
                 None => 0,
             };
             let Some(sum) = number.checked_add(by) else {
-                return Err(ClusterError::Overflow { key: name(), number, by }.into());
+                return Err(ClusterError::Overflow { key: key_text(), number, by }.into());
             };
 
             let next = inner.successor(old, sum.to_string().as_bytes())?;
@@ -237,15 +236,16 @@ impl StoreInner {
         self.read_and_write(key, change)
     }
 
-    /// Reads a key and writes the entry that `change` returns, if any. The stripe is locked
-    /// throughout, so `change` must not run user code.
+    /// Reads a key and passes its entry to `change`, which returns the entry to write, if any, and
+    /// the caller's result. The stripe is locked throughout, so `change` must not run user code.
     fn read_and_write<T>(
         &self,
         key: Key,
         change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
     ) -> Result<T, Error> {
-        let _alone = self.stripes.own(key.token());
-        let (next, result) = change(self.get(key.clone(), CacheMode::Peek)?.as_ref())?;
+        let _stripe = self.stripes.lock_exclusive(key.token());
+        let old = self.get(key.clone(), CacheMode::Peek)?;
+        let (next, result) = change(old.as_ref())?;
         if let Some(next) = next {
             self.put(key, next)?;
         }
@@ -253,7 +253,7 @@ impl StoreInner {
     }
 
     /// Returns the tombstone for a key, or `None` if the read proved the key absent.
-    pub fn removal(&self, existed: bool) -> Option<Entry> {
+    pub fn tombstone_if_needed(&self, existed: bool) -> Option<Entry> {
         if existed || self.reads_may_miss_writes() { Some(self.entry(None, None)) } else { None }
     }
 

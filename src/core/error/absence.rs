@@ -47,14 +47,14 @@ pub enum Absence {
 
 impl Absence {
     /// Returns what a sentence says about one node, or about several: `is down`, `are down`.
-    fn predicate(&self, nodes: usize) -> String {
-        let is = is_or_are(nodes);
+    fn predicate(&self, count: usize) -> String {
+        let is = is_or_are(count);
         match self {
             Self::Down => format!("{is} down"),
             Self::BelievedDownBy(coordinator) => format!("{is} marked as dead by {coordinator}"),
             Self::Starting => format!("{is} starting"),
             Self::Paused => format!("{is} paused"),
-            Self::PartitionedFrom(node) => format!("{is} unreachable from {node}"),
+            Self::PartitionedFrom(name) => format!("{is} unreachable from {name}"),
             Self::NoAnswer => "did not respond in time".to_owned(),
             Self::NotWaitedFor => "had not responded yet".to_owned(),
             Self::Overloaded => format!("{is} overloaded"),
@@ -73,18 +73,19 @@ impl Absence {
 #[doc(hidden)]
 pub fn describe_absences(missing: &[(impl Borrow<str>, Absence)]) -> String {
     let mut groups: Vec<(&Absence, Vec<&str>)> = Vec::new();
-    for (node, why) in missing {
-        match groups.iter_mut().find(|(other, _)| other.predicate(1) == why.predicate(1)) {
-            Some((_, nodes)) => nodes.push(node.borrow()),
-            None => groups.push((why, vec![node.borrow()])),
+    for (name, reason) in missing {
+        // Reasons are compared by their text, because some share their wording.
+        match groups.iter_mut().find(|(other, _)| other.predicate(1) == reason.predicate(1)) {
+            Some((_, names)) => names.push(name.borrow()),
+            None => groups.push((reason, vec![name.borrow()])),
         }
     }
 
     let mut clauses = Vec::new();
-    for (why, mut nodes) in groups {
+    for (reason, mut names) in groups {
         // Shorter names come first, so that node2 precedes node10.
-        nodes.sort_by_key(|node| (node.len(), *node));
-        clauses.push(format!("{} {}", list(&nodes), why.predicate(nodes.len())));
+        names.sort_by_key(|name| (name.len(), *name));
+        clauses.push(format!("{} {}", list(&names), reason.predicate(names.len())));
     }
     clauses.join(", and ")
 }

@@ -183,7 +183,8 @@ pub(super) fn describe(error: &Error) -> String {
 }
 
 fn too_few_reachable(needed: usize, reachable: usize, missing: &[(String, Absence)]) -> String {
-    too_few(needed, reachable, &format!("{} reachable", is_or_are(reachable.max(1))), missing)
+    let verb = if reachable > 1 { "are reachable" } else { "is reachable" };
+    too_few(needed, reachable, verb, missing)
 }
 
 fn too_few_responded(needed: usize, acks: usize, missing: &[(String, Absence)]) -> String {

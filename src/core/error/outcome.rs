@@ -8,7 +8,7 @@ use crate::protocol::ring_change::{Change, TransferStats};
 use crate::protocol::transaction::{StepFailure, TransactionError};
 use crate::ring::Member;
 use crate::ring::topology::NoPlan;
-use crate::types::{MAX_VNODES, NodeId, escape};
+use crate::types::{MAX_VNODES, NodeId, Unchanged, escape};
 
 /// Supplies details about nodes for error messages.
 pub trait NodeFacts {
@@ -73,31 +73,32 @@ pub fn error(
 fn failure_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
     let is_write = attempt == ReadOrWrite::Write;
     let needed = votes.needed.into();
-    let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
+    let missing = missing_replicas(votes, attempt, Absence::NotWaitedFor, facts);
 
     // A full disk refuses an update's prepare, even if that update started as a get.
-    match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
-        Some(nodes) if is_write => Error::DiskFull { nodes },
-        Some(failed) => {
-            let acks = acks(votes, facts);
-            Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
-        }
-        None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
+    let Some(failed) = blocking_disks(votes, &[FailureReason::ReadOnly], facts) else {
+        return Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing };
+    };
+    if is_write {
+        return Error::DiskFull { nodes: failed };
     }
+    let acks = ack_names(votes, facts);
+    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
 }
 
 /// Returns the error of an operation whose outcome is unknown: a timeout, unless disks caused it.
 fn timeout_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
     let is_write = attempt == ReadOrWrite::Write;
-    let acks = acks(votes, facts);
+    let acks = ack_names(votes, facts);
     let needed = votes.needed.into();
-    let missing = missing(votes, attempt, Absence::NoAnswer, facts);
+    let missing = missing_replicas(votes, attempt, Absence::NoAnswer, facts);
 
     // A full disk fails a read only if the read finds a write that could not be committed.
-    let is_disk = |reason| {
-        reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped)
+    let disk_errors: &[FailureReason] = match attempt {
+        ReadOrWrite::Write => &[FailureReason::ReadOnly, FailureReason::Stopped],
+        ReadOrWrite::Read => &[FailureReason::ReadOnly],
     };
-    if let Some(failed) = to_blame(votes, is_disk, facts) {
+    if let Some(failed) = blocking_disks(votes, disk_errors, facts) {
         let is_full = has_full_disk(votes);
         return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
     }
@@ -144,54 +145,59 @@ pub fn transaction_error(
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
-    let StepFailure { key, outcome } = match failed {
+    match failed {
         TransactionError::Condition { key, found } => {
-            return Error::ConditionFailed { key: key.bytes().escape_ascii().to_string(), found };
+            Error::unchanged(&key, Unchanged::Condition(found))
         }
-        TransactionError::Conflict => return Error::Contended { may_have_written: false },
-        TransactionError::TooLarge(error) => return error.into(),
-        TransactionError::Indeterminate(failure) => {
-            let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
-                return Error::CommitUnknown { missing: Vec::new() };
+        TransactionError::Conflict => Error::Contended { may_have_written: false },
+        TransactionError::TooLarge(error) => error.into(),
+        TransactionError::Failed(step) => step_error(&step, coordinator, facts),
+        TransactionError::Indeterminate(commit) => {
+            let missing = match &commit.outcome {
+                Ok(Outcome::Indeterminate(votes)) => {
+                    missing_replicas(votes, ReadOrWrite::Write, Absence::NoAnswer, facts)
+                }
+                _ => Vec::new(),
             };
-            return Error::CommitUnknown {
-                missing: missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts),
-            };
+            Error::CommitUnknown { missing }
         }
-        TransactionError::Failed(failure) => *failure,
+    }
+}
+
+/// Returns the error for a transaction that aborted because one of its steps failed.
+///
+/// The error is never indeterminate, even if the step timed out: without a commit, nothing that the
+/// step wrote takes effect.
+fn step_error(step: &StepFailure, coordinator: NodeId, facts: &impl NodeFacts) -> Error {
+    let of = match step.key.transaction() {
+        Some(_) => "a transaction record".to_owned(),
+        None => format!("the key '{}'", escape::abbreviated(step.key.bytes())),
     };
 
-    // Without a commit, nothing that the step wrote takes effect.
-    let (needed, reachable, missing) = match &outcome {
+    let (votes, default_reason) = match &step.outcome {
+        Ok(Outcome::Failed(votes)) => (votes, Absence::NotWaitedFor),
+        Ok(Outcome::Indeterminate(votes)) => (votes, Absence::NoAnswer),
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
-        Ok(Outcome::Indeterminate(votes)) => (
-            votes.needed.into(),
-            votes.acks.len(),
-            missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts),
-        ),
-        Ok(Outcome::Failed(votes)) => (
-            votes.needed.into(),
-            votes.acks.len(),
-            missing(votes, ReadOrWrite::Write, Absence::NotWaitedFor, facts),
-        ),
-        _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
-            Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
+        // The step sent nothing, so there are no votes.
+        outcome => match error(outcome, ReadOrWrite::Write, coordinator, facts) {
+            Error::NoQuorum { needed, reachable, missing, .. } => {
+                return Error::NoMajority { of, needed, reachable, missing, is_disk_full: false };
+            }
             other => return other,
         },
     };
-    let is_disk_full = matches!(
-        &outcome,
-        Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes)
-    );
-    let of = match key.transaction() {
-        Some(_) => "a transaction record".to_owned(),
-        None => format!("the key '{}'", escape::abbreviated(key.bytes())),
-    };
-    Error::NoMajority { of, needed, reachable, missing, is_disk_full }
+
+    Error::NoMajority {
+        of,
+        needed: votes.needed.into(),
+        reachable: votes.acks.len(),
+        missing: missing_replicas(votes, ReadOrWrite::Write, default_reason, facts),
+        is_disk_full: has_full_disk(votes),
+    }
 }
 
 /// Returns the error for a ring change that the leader refused to begin.
-pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
+pub fn rejected(rejection: Rejection, name_of: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
         Rejection::NotLeader(_) | Rejection::Electing => {
             Error::NoLeader(NoLeaderReason::new("none is elected yet"))
@@ -210,24 +216,24 @@ pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error
         Rejection::ChangeInProgress { percent } => {
             Error::ChangeInProgress { percent, awaited: Vec::new() }
         }
-        Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
+        Rejection::NameTaken(node) => Error::NodeExists { label: name_of(node) },
         Rejection::RingFull => {
             let most = crate::types::MAX_NODES;
             Error::Setting { setting: "the number of nodes", given: most + 1, least: 0, most }
         }
         Rejection::NoVoterStays(staying) => {
-            Error::NoVoterStays { staying: staying.into_iter().map(name).collect() }
+            Error::NoVoterStays { staying: staying.into_iter().map(name_of).collect() }
         }
-        Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
-        Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
-        Rejection::Down(node) => Error::LeavingNodeDown { label: name(node) },
+        Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name_of(node) },
+        Rejection::Up(node) => Error::LeavingNodeUp { label: name_of(node) },
+        Rejection::Down(node) => Error::LeavingNodeDown { label: name_of(node) },
         Rejection::SurvivorDown { node, leavers } => {
-            let mut leavers: Vec<String> = leavers.into_iter().map(name).collect();
+            let mut leavers: Vec<String> = leavers.into_iter().map(name_of).collect();
             leavers.sort();
-            Error::ReceiverDown { label: name(node), leavers }
+            Error::ReceiverDown { label: name_of(node), leavers }
         }
-        Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
-        Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
+        Rejection::AllDown(node) => Error::NodeDown { label: name_of(node) },
+        Rejection::LastCopy { node, keys } => Error::LastCopy { label: name_of(node), keys },
     }
 }
 
@@ -252,9 +258,9 @@ pub fn aborted(
     change: &Change,
     silent: &SilentNode,
     members: &[Member],
-    name: &impl Fn(NodeId) -> String,
+    name_of: &impl Fn(NodeId) -> String,
 ) -> Error {
-    let label = name(silent.id);
+    let label = name_of(silent.id);
     if matches!(change, Change::Repair) {
         return Error::NodeDown { label };
     }
@@ -273,13 +279,13 @@ pub fn aborted(
     {
         let mut leavers = leavers.clone();
         leavers.insert(silent.id);
-        return Error::ReceiverDown { label, leavers: leavers.into_iter().map(name).collect() };
+        return Error::ReceiverDown { label, leavers: leavers.into_iter().map(name_of).collect() };
     }
 
     if silent.is_recovering && !silent.awaited.is_empty() {
         Error::ReceiverRecovering {
             label,
-            awaited: silent.awaited.iter().copied().map(name).collect(),
+            awaited: silent.awaited.iter().copied().map(name_of).collect(),
         }
     } else if silent.is_recovering && silent.is_heard {
         Error::ReceiverNotRestored { label }
@@ -294,49 +300,57 @@ pub fn aborted(
 pub fn check_confirmed(
     change: &Change,
     moved: &TransferStats,
-    name: &impl Fn(NodeId) -> String,
+    name_of: &impl Fn(NodeId) -> String,
 ) -> Result<(), Error> {
     match (change, moved.left_out.first()) {
-        (Change::Clear(_), Some(&silent)) => Err(Error::ClearUnconfirmed { label: name(silent) }),
+        (Change::Clear(_), Some(&silent)) => {
+            Err(Error::ClearUnconfirmed { label: name_of(silent) })
+        }
         _ => Ok(()),
     }
 }
 
-/// Returns the replicas whose refusal matches `is_disk`, if a quorum is impossible without them.
-fn to_blame(
+/// Returns the names of the replicas that refused with one of `disk_errors`, if a quorum is
+/// impossible without them.
+fn blocking_disks(
     votes: &MissingReplicas,
-    is_disk: impl Fn(FailureReason) -> bool,
+    disk_errors: &[FailureReason],
     facts: &impl NodeFacts,
 ) -> Option<Vec<String>> {
-    let refusing = votes.missing.iter().filter(|(_, reason)| is_disk(*reason));
-    let refusing: Vec<String> = refusing.map(|(node, _)| facts.name(*node)).collect();
-    let others = votes.acks.len() + votes.missing.len() - refusing.len();
-    if refusing.is_empty() || others >= usize::from(votes.needed) {
+    let mut names = Vec::new();
+    for (node, reason) in &votes.missing {
+        if disk_errors.contains(reason) {
+            names.push(facts.name(*node));
+        }
+    }
+
+    let other_replicas = votes.acks.len() + votes.missing.len() - names.len();
+    if names.is_empty() || other_replicas >= usize::from(votes.needed) {
         return None;
     }
-    Some(refusing)
+    Some(names)
 }
 
 fn has_full_disk(votes: &MissingReplicas) -> bool {
     votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
 }
 
-fn acks(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
+fn ack_names(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
     votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
 }
 
-/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing
+/// Lists the replicas that did not count, each with the reason. `default_reason` applies if nothing
 /// more is known.
-fn missing(
+fn missing_replicas(
     votes: &MissingReplicas,
     attempt: ReadOrWrite,
-    default: Absence,
+    default_reason: Absence,
     facts: &impl NodeFacts,
 ) -> Vec<(String, Absence)> {
     let mut absences = Vec::with_capacity(votes.missing.len());
     for &(node, reason) in &votes.missing {
-        let known = match reason {
-            FailureReason::NoAnswer => default.clone(),
+        let absence = match reason {
+            FailureReason::NoAnswer => default_reason.clone(),
             FailureReason::TimedOut => Absence::NoAnswer,
             FailureReason::ReadOnly => Absence::DiskFull,
             FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
@@ -344,7 +358,7 @@ fn missing(
             FailureReason::Recovering => Absence::Recovering(facts.restore_wait(node)),
             FailureReason::Refused => Absence::Refused,
         };
-        absences.push((facts.name(node), facts.why(node, known)));
+        absences.push((facts.name(node), facts.why(node, absence)));
     }
     absences
 }

@@ -186,10 +186,10 @@ pub(crate) fn admission(
 ) -> Result<Member, Rejection> {
     let record = topology.record();
     // Labels are directory names, and some file systems ignore case.
-    if let Some(namesake) =
+    if let Some(member) =
         record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label))
     {
-        return Err(Rejection::NameTaken(namesake.id));
+        return Err(Rejection::NameTaken(member.id));
     }
     check_new_label(label).map_err(Rejection::InvalidName)?;
     if record.members.len() >= MAX_NODES {
@@ -211,21 +211,22 @@ pub fn removal(
     health: &dyn Fn(NodeId) -> MemberHealth,
     keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
-    let staying: Vec<NodeId> =
+    let survivors: Vec<NodeId> =
         topology.record().survivors(leavers).iter().map(|member| member.id).collect();
-    if !staying.is_empty() && staying.iter().all(|node| health(*node).has_lost_vote) {
-        return Err(Rejection::NoVoterStays(staying));
+    if !survivors.is_empty() && survivors.iter().all(|node| health(*node).has_lost_vote) {
+        return Err(Rejection::NoVoterStays(survivors));
     }
     if let Some(suspect) = leavers.iter().find(|node| health(**node).is_suspect) {
         return Err(Rejection::Suspect(*suspect));
     }
 
+    // A node that is up leaves on its own, and hands over its keys.
     if let Some(&node) = leavers.iter().find(|node| health(**node).is_up) {
         if leavers.len() > 1 {
             return Err(Rejection::Up(node));
         }
         // The last member has no other node to hand its keys to.
-        if staying.is_empty() {
+        if survivors.is_empty() {
             let keys = keys();
             if keys > 0 {
                 return Err(Rejection::LastCopy { node, keys });
@@ -236,7 +237,7 @@ pub fn removal(
 
     // All leavers are down.
     if let Some(&first) = leavers.first() {
-        if staying.is_empty() {
+        if survivors.is_empty() {
             return Err(Rejection::AllDown(first));
         }
         if !forced {
@@ -345,6 +346,7 @@ impl ClusterView<'_> {
             return Ok(Decision::GiveUpOn(dead.clone()));
         }
 
+        // Only one change runs at a time.
         if self.agent.change().is_some()
             || !election.is_ready_to_propose()
             || committed.stage().is_some()
@@ -396,8 +398,10 @@ impl ClusterView<'_> {
         leavers: &BTreeSet<NodeId>,
     ) -> Result<Vec<NodeId>, Rejection> {
         let committed = self.agent.election().committed();
-        let is_forced =
-            matches!(self.removal(now, replica, leavers, true)?, Change::ForceRemove(_));
+
+        // Only a forced removal that cannot get a majority needs new voters.
+        let change = self.removal(now, replica, leavers, true)?;
+        let is_forced = matches!(change, Change::ForceRemove(_));
         let has_voters =
             self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
         if !is_forced || has_voters {
@@ -406,6 +410,8 @@ impl ClusterView<'_> {
 
         let health = |node| self.health_of(now, node);
         let voters = appointment(committed, leavers, &health)?;
+
+        // Wait until every survivor is known to be up and at this node's epoch.
         for member in committed.record().survivors(leavers) {
             if health(member.id).is_suspect
                 || self.agent.membership().self_report(member.id).epoch != committed.epoch()
@@ -476,8 +482,8 @@ impl ClusterView<'_> {
         let missing = missing_voters(&election.committed().record().voters, can_vote);
         // An uncommitted proposal needs a majority of its own voters too.
         match election.uncommitted() {
-            Some(open) if missing.is_empty() => {
-                missing_voters(&open.topology.record().voters, can_vote)
+            Some(proposal) if missing.is_empty() => {
+                missing_voters(&proposal.topology.record().voters, can_vote)
             }
             _ => missing,
         }

@@ -44,7 +44,7 @@ pub(super) struct GroupCommit {
 struct CommitGroup {
     deferred: Vec<Deferred>,
     /// The strongest durability requested; `None` if nothing is waiting.
-    wanted: Option<Durability>,
+    durability: Option<Durability>,
     /// The strongest request below [`Durability::Synced`]: the commit covers the WAL up to this
     /// position.
     covered: Option<Durability>,
@@ -73,7 +73,7 @@ impl GroupCommit {
             _ => &mut self.next,
         };
 
-        group.wanted = group.wanted.max(Some(durability));
+        group.durability = group.durability.max(Some(durability));
         group.covered = group.covered.max(position);
         if let Some(deferred) = deferred {
             group.deferred.push(deferred);
@@ -86,7 +86,7 @@ impl GroupCommit {
         if self.running.is_some() {
             return None;
         }
-        let durability = self.next.wanted?;
+        let durability = self.next.durability?;
         self.running = Some(std::mem::take(&mut self.next));
         Some(durability)
     }
@@ -94,7 +94,7 @@ impl GroupCommit {
     /// Takes the running commit: the durability to provide, and the effects to release afterwards.
     pub(super) fn take_running(&mut self) -> Option<(Durability, Vec<Deferred>)> {
         let group = self.running.take()?;
-        Some((group.wanted?, group.deferred))
+        Some((group.durability?, group.deferred))
     }
 
     /// Schedules maintenance after a commit. Reuses the commit's `drained` buffer, which saves an
@@ -119,8 +119,8 @@ impl GroupCommit {
     pub(super) fn maintain(&mut self, now: &Now, store: &Store) -> bool {
         let was_compacting = store.is_compacting();
         let is_sync_due = self.sync_at.take_if(|at| *at <= now.monotonic).is_some();
-        let maintained = store.maintain_by_timer(is_sync_due);
-        let is_done = maintained.is_ok();
+        let result = store.maintain_by_timer(is_sync_due);
+        let is_ok = result.is_ok();
 
         let compact_at = if was_compacting || store.is_compacting() {
             now.monotonic + COMPACT_EVERY
@@ -128,15 +128,16 @@ impl GroupCommit {
             Time::NEVER
         };
         self.maintenance_at = compact_at.min(self.sync_at.unwrap_or(Time::NEVER));
+
         // Retry only transient errors. A failed WAL stays failed, and a retry on a full disk would
         // only fill it again.
-        if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull)
+        if result.is_err_and(|error| error.code() != ErrorCode::DiskFull)
             && store.failure().is_none()
         {
             store.retry_compaction();
             self.maintenance_at = self.sync_at.unwrap_or(now.monotonic + DISK_RETRY_AFTER);
         }
-        is_done
+        is_ok
     }
 }
 

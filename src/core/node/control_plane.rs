@@ -89,6 +89,7 @@ impl ControlPlane {
         call(&mut self.agent, now.monotonic, &mut || local.rng.next_u64(), &mut out);
         self.wake_at = self.agent.wake_at();
 
+        // Log votes and incarnations. The agent hears back when the commit ends.
         for write in out.writes {
             let logged = match &write {
                 DurableWrite::Ballot { ballot, .. } => {
@@ -190,15 +191,15 @@ impl ControlPlane {
         }
 
         self.lingering.retain(|_, until| now.monotonic < *until);
-        // While it was down, this node may have missed an entire aborted join. That joiner has
-        // clients too.
-        let first_missed =
-            if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
-        let missed =
-            (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
 
-        let known = last.nodes().into_iter().map(|member| member.id);
-        for node in known.chain(missed) {
+        // While it was down, this node may have missed an entire aborted join. That joiner has
+        // clients too. A node that knew no ring yet has missed nothing.
+        let end = next.record().next_node;
+        let start = if last.nodes().is_empty() { end } else { last.record().next_node };
+        let missed_joiners = (start.0..end.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
+
+        let members = last.nodes().into_iter().map(|member| member.id);
+        for node in members.chain(missed_joiners) {
             if next.has_removed(node) {
                 self.lingering.insert(node, now.monotonic + MAX_LINGER);
             }

@@ -73,6 +73,15 @@ pub(super) struct Context<'a> {
     pub local: &'a mut Local,
 }
 
+/// Why a task is driven.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wakeup {
+    /// Its timer fired because a reply is missing. Resends are subject to the retry budget.
+    Retry,
+    /// Any other cause, such as its start, a reply or a new plan.
+    Other,
+}
+
 impl Coordinator {
     pub(super) fn new(hedge: Option<Duration>) -> Coordinator {
         Coordinator {
@@ -126,6 +135,8 @@ impl Coordinator {
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
         }
+
+        // Tell a plain put which versions must have come from a clock that is ahead.
         if task.written.is_some() && !task.is_update {
             let wall = cx.now.wall;
             let is_shared = cx.local.clock_watch.is_shared;
@@ -142,7 +153,7 @@ impl Coordinator {
         } else {
             operation.on_reply(from, answer);
         }
-        self.drive(cx, task, operation, false);
+        self.drive(cx, task, operation, Wakeup::Other);
     }
 
     pub(super) fn wake_at(&self) -> Time {
@@ -161,10 +172,12 @@ impl Coordinator {
                 task.replan(cx.local, &mut operation);
             }
             operation.on_time(cx.now.monotonic);
-            let is_retry = !task.is_answered && !is_outdated;
-            self.drive(cx, task, operation, is_retry);
+            let wakeup =
+                if task.is_answered || is_outdated { Wakeup::Other } else { Wakeup::Retry };
+            self.drive(cx, task, operation, wakeup);
         }
 
+        // Start the shared reads and the procedures whose pause is over.
         while let Some((operation, get)) =
             self.shared_reads.take_due(cx.now, &self.tasks, TaskId(self.next_task))
         {
@@ -180,7 +193,7 @@ impl Coordinator {
     pub(super) fn time_out_tasks(&mut self, cx: &mut Context<'_>) {
         for (task, mut operation) in self.tasks.take_all() {
             operation.on_time(task.request.deadline);
-            self.drive(cx, task, operation, false);
+            self.drive(cx, task, operation, Wakeup::Other);
         }
     }
 
@@ -229,13 +242,13 @@ impl Coordinator {
     fn start_task(
         &mut self,
         cx: &mut Context<'_>,
-        operation: OperationId,
+        operation_id: OperationId,
         request: ClientRequest,
         owner: TaskOwner,
         goal: Option<Goal>,
     ) -> Option<TaskId> {
         let id = TaskId(self.next_task);
-        let mut task = Box::new(Task::new(cx.now, id, operation, request, owner));
+        let mut task = Box::new(Task::new(cx.now, id, operation_id, request, owner));
 
         let planned = match goal {
             Some(goal) => self.plan_update(cx, &mut task, goal).map(Box::new),
@@ -245,7 +258,7 @@ impl Coordinator {
             Ok(mut operation) => {
                 self.next_task += 1;
                 operation.heed_ballots();
-                self.drive(cx, task, operation, false);
+                self.drive(cx, task, operation, Wakeup::Other);
                 Some(id)
             }
             Err(unavailable) => {
@@ -262,36 +275,43 @@ impl Coordinator {
         task: &mut Task,
     ) -> Result<Box<Operation>, Unavailable> {
         let ClientRequest { key, op, level, cache, deadline } = task.request.clone();
+        let now = cx.now.monotonic;
         let topology = cx.local.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
 
-        if let ClientOp::Change { change, expires } = op {
-            return self.plan_update(cx, task, Goal::Change { change, expires }).map(Box::new);
-        }
+        match op {
+            ClientOp::Put { value, expires } => {
+                let plan = topology.write_plan(key.token(), level)?;
+                let absent = cx.absent(&plan.current, plan.next.as_ref())?;
+                task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
 
-        if let ClientOp::Put { value, expires } = op {
-            let plan = topology.write_plan(key.token(), level)?;
-            let absent = cx.absent(&plan.current, plan.next.as_ref())?;
-            task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-            // A version at or below the last clear would count as deleted.
-            let cleared_before = topology.record().cleared_before;
-            let entry = task.assign_version(cx.now, cx.local, value, expires, cleared_before);
-            let put = Operation::put(plan, key, entry, absent, cx.now.monotonic, deadline);
-            return Ok(Box::new(put));
-        }
+                // A version at or below the last clear would count as deleted.
+                let cleared_before = topology.record().cleared_before;
+                let entry = task.assign_version(cx.now, cx.local, value, expires, cleared_before);
+                Ok(Box::new(Operation::put(plan, key, entry, absent, now, deadline)))
+            }
 
-        // A delete begins as a read too. `on_outcome` then starts its write.
-        let cache = if op.is_write() { CacheMode::Peek } else { cache };
-        let (mut plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
-        let absent = cx.absent(&plan.current, plan.next.as_ref())?;
-        task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-        if !plan.blocking_repair {
-            plan.current.replicas = cx.spread(plan.current.replicas);
+            // A delete begins as a read too. `on_outcome` then starts its write.
+            ClientOp::Get | ClientOp::Delete => {
+                let (mut plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
+                let absent = cx.absent(&plan.current, plan.next.as_ref())?;
+                task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+                if !plan.blocking_repair {
+                    plan.current.replicas = cx.spread(plan.current.replicas);
+                }
+
+                let cache = if op.is_write() { CacheMode::Peek } else { cache };
+                let mut get =
+                    Box::new(Operation::get(plan, repair, key, cache, absent, now, deadline));
+                get.hedge_after(now, self.hedge);
+                Ok(get)
+            }
+
+            ClientOp::Change { change, expires } => {
+                self.plan_update(cx, task, Goal::Change { change, expires }).map(Box::new)
+            }
+            ClientOp::Transaction(_) => unreachable!("a transaction runs as a procedure"),
         }
-        let mut get =
-            Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
-        get.hedge_after(cx.now.monotonic, self.hedge);
-        Ok(get)
     }
 
     /// Plans an update, and queues it behind other updates of the key.
@@ -309,16 +329,14 @@ impl Coordinator {
     }
 
     /// Carries out the operation's steps until it finishes or has to wait.
-    ///
-    /// `is_retry` means that a timer fired because a reply is missing. Resends are then subject to
-    /// the retry budget.
     fn drive(
         &mut self,
         cx: &mut Context<'_>,
         mut task: Box<Task>,
         mut operation: Box<Operation>,
-        mut is_retry: bool,
+        wakeup: Wakeup,
     ) {
+        let mut is_retry = wakeup == Wakeup::Retry;
         loop {
             // A step may have replaced the operation.
             operation.set_clocks(cx.now.monotonic, cx.now.wall);
@@ -371,8 +389,8 @@ impl Coordinator {
             }
         }
 
-        let wanted = operation.wake_at();
-        self.tasks.park(cx.now, (task, operation), wanted);
+        let wake_at = operation.wake_at();
+        self.tasks.park(cx.now, (task, operation), wake_at);
     }
 
     /// Sends a request to a replica, unless the retry budget withholds it.
@@ -413,12 +431,12 @@ impl Coordinator {
             return self.share_outcome(cx, task, &outcome, operation);
         }
 
-        // A read below a majority guarantees no ordering, so it ignores the intent and returns the
-        // old value.
+        // A client that reads a transaction's intent waits until the intent is resolved. A read
+        // below a majority guarantees no ordering, so it returns the old value instead.
         if let Outcome::Found { entry: Some(entry), .. } = &outcome
             && let Some(intent) = entry.intent()
             && task.owner == TaskOwner::Client
-            && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
+            && task.planned.is_majority()
         {
             let blocker = intent.transaction;
             self.procedures.unblock(cx.now, cx.local, task.operation(), &task.request, blocker);
@@ -445,6 +463,8 @@ impl Coordinator {
         if let Some(next) = self.updates.dequeue(task) {
             self.tasks.begin_update(now, next);
         }
+
+        // A conditional delete reports whether it removed a value.
         if let ClientOp::Change { change, .. } = &task.request.op
             && let Some(Effect::Written { .. }) = operation.effect()
         {
@@ -504,20 +524,21 @@ impl Coordinator {
             return cx.local.output(NodeOutput::Answer(answer));
         };
 
-        let missing = Entry::new(None, floor, None);
+        let tombstone = Entry::new(None, floor, None);
         let result = match &answer.outcome {
             Ok(Outcome::Found { entry, .. }) => {
-                Ok(StepSuccess { entry: entry.clone().unwrap_or(missing), has_written: false })
+                Ok(StepSuccess { entry: entry.clone().unwrap_or(tombstone), has_written: false })
             }
             Ok(Outcome::Stored { .. }) => {
                 let has_written = !matches!(answer.effect, Some(Effect::Unchanged(_)));
-                Ok(StepSuccess { entry: answer.written.clone().unwrap_or(missing), has_written })
+                Ok(StepSuccess { entry: answer.written.clone().unwrap_or(tombstone), has_written })
             }
             outcome => {
                 Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() }))
             }
         };
 
+        // Tell observers when a step has stored a committed value under a user's key.
         let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
         if cx.local.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
             cx.local.emit(NodeEvent::Applied(answer));
@@ -527,8 +548,8 @@ impl Coordinator {
 
     /// Resumes a transaction's procedure, and starts the work that it asks for.
     fn resume_procedure(&mut self, cx: &mut Context<'_>, id: ProcedureId) {
-        let timeout = self.procedures.wait_failure(&id, |task| self.stall_of(cx.now, task));
-        match self.procedures.resume(cx.now, cx.local, id.clone(), timeout) {
+        let timeout_error = self.procedures.wait_failure(&id, |task| self.stall_of(cx.now, task));
+        match self.procedures.resume(cx.now, cx.local, id.clone(), timeout_error) {
             Next::Nothing => {}
             Next::Retry(operation, request) => self.request(cx, operation, request),
             Next::Steps(operation, steps) => {
@@ -552,13 +573,16 @@ impl Coordinator {
         operation: &Operation,
     ) {
         for id in self.shared_reads.on_outcome(cx.now, task, outcome) {
-            let Some((mut waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
+            let Some((mut waiting, idle_operation)) = self.take_waiting(cx.now, id) else {
+                continue;
+            };
+            // A put checks whether it has taken effect. A get takes the outcome as its own.
             if waiting.write().is_some() {
                 let found = match outcome {
                     Outcome::Found { entry, .. } => entry.as_ref(),
                     _ => None,
                 };
-                self.resume_put(cx, (waiting, idle), found);
+                self.resume_put(cx, (waiting, idle_operation), found);
             } else {
                 self.tasks.remove(&waiting);
                 waiting.planned = task.planned;
@@ -571,10 +595,10 @@ impl Coordinator {
     /// Fails the gets of a shared read whose `task` could not start.
     fn share_refusal(&mut self, cx: &mut Context<'_>, task: &Task, unavailable: Unavailable) {
         for id in self.shared_reads.on_refusal(task) {
-            let Some((waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
+            let Some((waiting, idle_operation)) = self.take_waiting(cx.now, id) else { continue };
             // A put can no longer be reported as failed, because some replicas have stored it.
             if waiting.write().is_some() {
-                self.resume_put(cx, (waiting, idle), None);
+                self.resume_put(cx, (waiting, idle_operation), None);
             } else {
                 self.tasks.remove(&waiting);
                 self.refuse(cx, &waiting, unavailable);
@@ -599,17 +623,19 @@ impl Coordinator {
     ) {
         task.is_waiting = false;
         let plan = task.current_plan(cx.local);
-        let mut holders = Tally::joint(&plan.current, plan.next.as_ref());
+        let mut acks = Tally::joint(&plan.current, plan.next.as_ref());
         for &node in task.confirmed.as_slice() {
-            holders.ack(node);
+            acks.ack(node);
         }
 
+        // The read must have found a plain put (one without a lineage) that is at least as new as
+        // this one, but not from the future. `shared_reads` explains why that is safe.
         if let Some((_, version)) = task.write()
             && let Some(found) = found
             && found.lineage.is_none()
             && found.version >= version
             && found.version.time <= cx.local.clock.horizon(cx.now.wall)
-            && holders.verdict() == VoteResult::Won
+            && acks.verdict() == VoteResult::Won
         {
             self.tasks.remove(&task);
             let newer = if found.version > version { Some(found.version) } else { None };
@@ -620,7 +646,7 @@ impl Coordinator {
         if let Some(entry) = task.written.clone() {
             *operation = self.updates.continue_as_update(cx.local, &mut task, Goal::Put(entry));
         }
-        self.drive(cx, task, operation, false);
+        self.drive(cx, task, operation, Wakeup::Other);
     }
 
     /// Returns a task's key and its missing replicas, if the task has been waiting for at least a
@@ -687,17 +713,19 @@ impl Context<'_> {
     fn spread(&mut self, replicas: Replicas) -> Replicas {
         let nodes = replicas.as_slice();
         let first = match nodes.iter().position(|node| *node == self.local.replica.id()) {
-            Some(own) => own,
+            Some(index) => index,
             None => self.local.rng.below(nodes.len() as u64) as usize,
         };
         nodes[first..].iter().chain(&nodes[..first]).copied().collect()
     }
 
-    /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still
-    /// refute.
+    /// Returns the replicas that are believed dead, or an error if too few remain. A suspect counts
+    /// as alive, because it may still refute.
     fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
         let mut absent =
             believed_dead(current, next, |node| self.control.agent().membership().is_up(node))?;
+
+        // In tests, sometimes treat a live replica as dead.
         for &node in current.replicas.as_slice() {
             if self.local.takes_rare_branch(20) {
                 absent.push(node);

@@ -76,11 +76,8 @@ impl HintedHandoff {
                 entry,
                 origin: Origin::Hint,
             };
-            local.send(
-                target,
-                RequestId::Hint { run: local.run(), id, sent: now.monotonic },
-                Body::Request(request),
-            );
+            let request_id = RequestId::Hint { run: local.run(), id, sent: now.monotonic };
+            local.send(target, request_id, Body::Request(request));
         }
     }
 
@@ -100,8 +97,8 @@ impl HintedHandoff {
 
         let (target, key, _) = self.hints.kept(id)?;
         // Only a reply from the hint's target, for the hint's key, may remove the hint.
-        let served = answer.as_ref().ok().and_then(Reply::token);
-        if target != from || served.is_some_and(|token| token != key.token()) {
+        let reply_token = answer.as_ref().ok().and_then(Reply::token);
+        if target != from || reply_token.is_some_and(|token| token != key.token()) {
             return None;
         }
 
@@ -113,8 +110,10 @@ impl HintedHandoff {
                 self.hints.retry(id);
                 return Some(topology);
             }
-            Err(Refusal::Behind { .. }) => local
-                .send_topology(from, RequestId::Hint { run: local.run(), id, sent: now.monotonic }),
+            Err(Refusal::Behind { .. }) => {
+                let request_id = RequestId::Hint { run: local.run(), id, sent: now.monotonic };
+                local.send_topology(from, request_id);
+            }
             // Keep the hint for later. An immediate retry would get the same refusal.
             Err(_) => return None,
         }

@@ -152,10 +152,11 @@ impl Local {
         if self.takes_rare_branch(10) {
             self.replica.store().close_segment();
         }
-        let is_done = self.commits.maintain(now, self.replica.store());
-        self.emit(NodeEvent::Maintained(is_done));
+        let is_ok = self.commits.maintain(now, self.replica.store());
+        self.emit(NodeEvent::Maintained(is_ok));
     }
 
+    /// Returns `true` with probability 1/`one_in` while rare branches are enabled.
     pub(super) fn takes_rare_branch(&mut self, one_in: u64) -> bool {
         self.takes_rare_branches && self.rng.below(one_in) == 0
     }

@@ -59,9 +59,7 @@ impl MergedScan {
 
     /// Adds a page from the replica that [`MergedScan::needs_page_of`] returned.
     pub(crate) fn add_page(&mut self, page: Vec<KeyListing>, has_more: bool) {
-        let Some(replica) = self.needed.pop() else {
-            unreachable!("a page is added only if one is needed")
-        };
+        let replica = self.needed.pop().expect("a page is added only if one is needed");
         let mut rest = page.into_iter();
         match rest.next() {
             Some(first) => self.fronts.push(Reverse((first, replica))),
@@ -76,7 +74,7 @@ impl MergedScan {
         let mut front = self.fronts.peek_mut()?;
         let Reverse((_, replica)) = *front;
         let page = &mut self.pages[replica];
-        let Reverse((listed, _)) = match page.rest.next() {
+        let Reverse((listing, _)) = match page.rest.next() {
             Some(next) => mem::replace(&mut *front, Reverse((next, replica))),
             None => {
                 if page.has_more {
@@ -85,7 +83,7 @@ impl MergedScan {
                 PeekMut::pop(front)
             }
         };
-        Some(listed)
+        Some(listing)
     }
 }
 
@@ -119,14 +117,16 @@ pub fn list_page(
     now: Time,
 ) -> (Vec<KeyListing>, bool) {
     let (mut page, has_more) = store.list(&[range], after, limit, now);
-    page.iter_mut().for_each(|listed| hide_cleared(listed, topology));
+    for listing in &mut page {
+        hide_cleared(listing, topology);
+    }
     (page, has_more)
 }
 
 /// Marks a key as not visible if `topology` has cleared it.
 #[inline]
-pub fn hide_cleared(listed: &mut KeyListing, topology: &Topology) {
-    listed.visible &= listed.version > topology.record().cleared_before;
+pub fn hide_cleared(listing: &mut KeyListing, topology: &Topology) {
+    listing.visible &= listing.version > topology.record().cleared_before;
 }
 
 #[cfg(test)]

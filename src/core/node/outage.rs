@@ -79,24 +79,26 @@ impl RestoreWait {
         // Computed up front, because each failed request looks them up once per range.
         let members = topology.nodes().into_iter().map(|member| member.id);
         let mut down = Vec::new();
-        let mut unsound = Vec::new();
+        let mut all_recovering = Vec::new();
         for node in members.chain(record.voters.iter().copied()) {
             match health(node) {
                 None => down.push(node),
-                Some(health) if health.recovering => unsound.push(node),
+                Some(health) if health.recovering => all_recovering.push(node),
                 Some(_) => {}
             }
         }
         let is_up = |node| !down.contains(&node);
-        let is_recovering = |node| unsound.contains(&node);
+        let is_recovering = |node| all_recovering.contains(&node);
         let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
 
-        let donors =
-            recovering.iter().flat_map(|node| awaited_by(topology, *node, is_up, is_recovering));
-        // Only a leader restores a node.
-        let voters =
-            missing_voters(&record.voters, can_vote).into_iter().filter(|voter| !is_up(*voter));
-        let awaited: BTreeSet<NodeId> = donors.chain(voters).collect();
+        // A restore needs donors for the data, and a majority of voters to elect its leader.
+        let mut awaited = BTreeSet::new();
+        for &node in recovering {
+            awaited.extend(awaited_by(topology, node, is_up, is_recovering));
+        }
+        let voters = missing_voters(&record.voters, can_vote);
+        awaited.extend(voters.into_iter().filter(|voter| !is_up(*voter)));
+
         let labels = awaited.iter().filter_map(|node| topology.label(*node));
         let nodes = labels.map(|label| label.to_string()).collect();
 
@@ -129,8 +131,8 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
     let health = |node| {
         let report = membership.self_report(node);
         // A freshly started node assumes that all peers are up, even those it has never heard from.
-        let is_heard = node == me || report.incarnation > 0;
-        if is_heard && membership.is_up(node) { Some(report.condition) } else { None }
+        let has_reported = node == me || report.incarnation > 0;
+        if has_reported && membership.is_up(node) { Some(report.condition) } else { None }
     };
     RestoreWait::new(agent.election().committed(), recovering, &health)
 }
@@ -139,7 +141,7 @@ fn is_removed(replica: &Replica, agent: &Agent) -> bool {
     let topology = replica.topology();
     // A ring that has not assigned this id yet predates the node's join, so it does not imply a
     // removal.
-    let is_out =
+    let has_left_ring =
         replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
-    is_out || agent.membership().is_removed(replica.id())
+    has_left_ring || agent.membership().is_removed(replica.id())
 }

@@ -57,6 +57,11 @@ impl Staged {
         };
         Staged { reply, durability }
     }
+
+    /// Returns a reply that waits for an fsync of the whole WAL.
+    fn synced(reply: Reply) -> Staged {
+        Staged { reply, durability: Durability::Synced }
+    }
 }
 
 /// How much of the WAL a reply depends on, ordered from weakest to strongest.
@@ -78,10 +83,9 @@ pub struct Replica {
     topology: ArcSwap<Topology>,
     /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// Twice the epoch being adopted, plus one once its record is staged; 0 if the epoch is synced.
-    /// An fsync clears only an odd value that it read beforehand, because it may miss a record that
-    /// is staged later.
-    unsynced_raise: AtomicU64,
+    /// The epoch that is adopted but not yet fsynced, or 0 if there is none. The epoch is shifted
+    /// left by one bit, to make room for the flag [`EPOCH_STAGED`].
+    unsynced_epoch: AtomicU64,
     recovering: AtomicBool,
     has_foreign_data: AtomicBool,
     limits: Limits,
@@ -113,17 +117,18 @@ impl Replica {
         topology: Arc<Topology>,
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
-        let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
-        let adopted = logged.unwrap_or_else(|| {
+        // Begin with the topology in the WAL, or an empty one.
+        let wal_topology = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
+        let wal_topology = wal_topology.unwrap_or_else(|| {
             let record = topology.record();
             Arc::new(Topology::empty(record.replicas, record.vnodes))
         });
         let replica = Replica {
             id,
             store,
-            topology: ArcSwap::from(adopted),
+            topology: ArcSwap::from(wal_topology),
             adopting: Mutex::new(()),
-            unsynced_raise: AtomicU64::new(0),
+            unsynced_epoch: AtomicU64::new(0),
             recovering: AtomicBool::new(recovered.recovering),
             has_foreign_data: AtomicBool::new(false),
             limits: Limits::DEFAULT,
@@ -183,7 +188,7 @@ impl Replica {
 
     /// Returns `true` if the adopted topology is on disk.
     pub fn has_synced_epoch(&self) -> bool {
-        self.unsynced_raise.load(Ordering::Acquire) == 0
+        self.unsynced_epoch.load(Ordering::Acquire) == 0
     }
 
     /// Returns the store, for maintenance, statistics and checkers.
@@ -231,8 +236,9 @@ impl Replica {
         witness: &Witness,
         recovered: &mut RecoveredState,
     ) -> Result<(), StorageError> {
-        let Some(own) = self.mark() else { return Ok(()) };
-        if witness.mark(self.id).is_none_or(|seen| own >= seen) {
+        let Some(mark) = self.mark() else { return Ok(()) };
+        let Some(witnessed_mark) = witness.mark(self.id) else { return Ok(()) };
+        if mark >= witnessed_mark {
             return Ok(());
         }
 
@@ -253,12 +259,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean
+    /// Records the machine's `boot` id durably if this run acknowledges unsynced writes. A clean
     /// stop erases it.
     ///
     /// A different boot id in the WAL means that the machine went down with unsynced writes, so the
     /// replica needs a restore.
-    pub(crate) fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
+    pub(crate) fn begin_boot(&self, boot: u128, acks_unsynced: bool) -> Result<(), StorageError> {
         let logged = self.store.boot();
         // This comes first: once the old boot id is replaced, nothing else shows that writes may be
         // lost.
@@ -266,7 +272,7 @@ impl Replica {
             self.mark_recovering()?;
         }
 
-        let current = unsynced.then_some(boot);
+        let current = if acks_unsynced { Some(boot) } else { None };
         if current == logged {
             return Ok(());
         }
@@ -294,9 +300,9 @@ impl Replica {
         let me = self.id();
         // A joiner becomes a member only when the change ends, but from these stages on the change
         // cannot abort.
-        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        let is_past_abort = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
         topology.record().members.iter().any(|member| member.id == me)
-            || (is_late && topology.label(me).is_some())
+            || (is_past_abort && topology.label(me).is_some())
     }
 
     /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
@@ -337,7 +343,7 @@ impl Replica {
             Ok(staged) if self.has_synced_epoch() => Ok(staged),
             // A crash could still undo the new epoch, and the replica would accept stale senders
             // again.
-            Ok(Staged { reply, .. }) => Ok(Staged { reply, durability: Durability::Synced }),
+            Ok(Staged { reply, .. }) => Ok(Staged::synced(reply)),
             // The checks report every epoch mismatch as `Behind`, even if the sender is the stale
             // one.
             Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
@@ -368,14 +374,14 @@ impl Replica {
     }
 
     fn sync_wal(&self) -> Result<(), StorageError> {
-        let raised = self.unsynced_raise.load(Ordering::Acquire);
+        // Read this first, because the fsync may miss an epoch record that is staged later.
+        let unsynced_epoch = self.unsynced_epoch.load(Ordering::Acquire);
         self.store.sync()?;
-        // An even value means that the epoch record was not staged yet, so this fsync may have
-        // missed it.
-        if raised % 2 == 1 {
+
+        if unsynced_epoch & EPOCH_STAGED != 0 {
             // The exchange fails if another adoption has begun since, which needs its own fsync.
-            let _ = self.unsynced_raise.compare_exchange(
-                raised,
+            let _ = self.unsynced_epoch.compare_exchange(
+                unsynced_epoch,
                 0,
                 Ordering::AcqRel,
                 Ordering::Acquire,
@@ -384,6 +390,7 @@ impl Replica {
         Ok(())
     }
 
+    /// Passes a request to the store.
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {
             Request::Put { epoch, key, entry, origin } => self.put(*epoch, key, entry, *origin),
@@ -405,7 +412,7 @@ impl Replica {
                 };
                 // Always fsync a ballot. After a power loss the replica accepts puts before it is
                 // restored, and must not vote for one below a forgotten ballot.
-                Ok(Staged { reply, durability: Durability::Synced })
+                Ok(Staged::synced(reply))
             }
             Request::Version { epoch, key } => {
                 self.check_readable(*epoch, key)?;
@@ -430,6 +437,8 @@ impl Replica {
         }
     }
 
+    /// Stores an entry, unless the key has a newer one. The reply reports any newer version, and
+    /// the key's ballot.
     fn put(
         &self,
         epoch: Epoch,
@@ -451,8 +460,8 @@ impl Replica {
             return Err(failure.into());
         }
 
-        let cleared = self.as_cleared(entry);
-        let entry = cleared.as_ref().unwrap_or(entry);
+        let tombstone = self.as_cleared(entry);
+        let entry = tombstone.as_ref().unwrap_or(entry);
         let result = match origin {
             Origin::Client | Origin::Hint | Origin::Accept => self.store.put(epoch, key, entry)?,
             Origin::Unconfirmed => {
@@ -484,6 +493,7 @@ impl Replica {
     /// version above the clear.
     #[inline]
     fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
+        // Only an update's entry has a lineage, so a plain put need not load the topology.
         entry.lineage.as_ref()?;
         entry.after_clear(self.topology.load().record().cleared_before)
     }
@@ -495,26 +505,29 @@ impl Replica {
             return Ok(());
         }
 
-        let known = self.topology.load();
+        let previous = self.topology.load();
         let had_foreign_data = self.has_foreign_data();
         // Foreign data may be the only copy, so a replica that has some discards nothing.
-        let discard =
-            if had_foreign_data { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
-        let may_have_foreign_data = had_foreign_data || has_missed(&known, topology);
+        let discard = if had_foreign_data {
+            Vec::new()
+        } else {
+            dropped_ranges(self.id, &previous, topology)
+        };
+        let may_have_foreign_data = had_foreign_data || has_missed(&previous, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
         // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is
         // sent before the fsync. Publish the topology before the store's epoch, so that a sender
         // refused by the store gets the new topology.
-        let raise = topology.epoch().0 * 2;
-        self.unsynced_raise.store(raise, Ordering::Release);
+        let unsynced_epoch = topology.epoch().0 * 2;
+        self.unsynced_epoch.store(unsynced_epoch, Ordering::Release);
         self.topology.store(Arc::clone(topology));
         let cleared_before = topology.record().cleared_before;
-        if cleared_before > known.record().cleared_before {
+        if cleared_before > previous.record().cleared_before {
             self.store.clear_rewritten(cleared_before)?;
         }
         self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, cleared_before)?;
-        self.unsynced_raise.store(raise + 1, Ordering::Release);
+        self.unsynced_epoch.store(unsynced_epoch | EPOCH_STAGED, Ordering::Release);
 
         if may_have_foreign_data && topology.stage().is_none() {
             self.look_for_foreign_data();
@@ -534,8 +547,8 @@ impl Replica {
     }
 }
 
-fn check_epoch(requested: Epoch, own: Epoch) -> Result<(), Refusal> {
-    if requested == own { Ok(()) } else { Err(Refusal::Behind { epoch: own }) }
+fn check_epoch(request_epoch: Epoch, epoch: Epoch) -> Result<(), Refusal> {
+    if request_epoch == epoch { Ok(()) } else { Err(Refusal::Behind { epoch }) }
 }
 
 impl From<StoreRefusal> for Refusal {
@@ -562,6 +575,9 @@ fn storage_error(refusal: StoreRefusal) -> StorageError {
     };
     error
 }
+
+/// The flag in [`Replica::unsynced_epoch`] that is set once the epoch's WAL record is staged.
+const EPOCH_STAGED: u64 = 1;
 
 #[cfg(test)]
 mod tests;

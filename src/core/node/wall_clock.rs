@@ -29,6 +29,7 @@ use crate::types::{Entry, Key, Time, Version};
 pub(super) struct ClockWatch {
     /// Set if all nodes read the same wall clock.
     pub is_shared: bool,
+    /// The clock readings at the last check.
     last: Now,
     /// The wall-clock time of the last jump, or of startup.
     steady_since: Time,
@@ -66,6 +67,7 @@ impl ClockWatch {
         let ClockWatch { last, steady_since, .. } = *self;
         self.last = *now;
 
+        // Without a jump, both clocks have advanced by the same amount.
         let expected = last.wall + now.monotonic.since(last.monotonic);
         if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
             return;
@@ -77,8 +79,10 @@ impl ClockWatch {
             return;
         }
 
-        // Other coordinators may have issued versions up to that time.
+        // Other coordinators may have issued versions up to the expected time.
         clock.observe_time(now.wall, expected);
+
+        // Give each value its remaining TTL if its age is known, and otherwise its full TTL.
         for (key, version, expires) in store.expiring() {
             let is_age_known = self.is_shared
                 && (steady_since..=expected).contains(&version.time)
@@ -138,11 +142,11 @@ impl ClockWatch {
     /// Sets a value's deadline. Keeps an existing deadline that is earlier or belongs to a newer
     /// version.
     fn set_deadline(&mut self, key: &Key, version: Version, at: Time) {
-        if let Some(&(known, known_at)) = self.deadlines.get(key) {
-            if known > version || (known == version && known_at <= at) {
+        if let Some(&(old_version, old_at)) = self.deadlines.get(key) {
+            if old_version > version || (old_version == version && old_at <= at) {
                 return;
             }
-            self.timers.remove(&(known_at, key.clone()));
+            self.timers.remove(&(old_at, key.clone()));
         }
         self.deadlines.insert(key.clone(), (version, at));
         self.timers.insert((at, key.clone()));

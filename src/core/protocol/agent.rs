@@ -163,6 +163,7 @@ pub struct Agent {
     fetch_at: Time,
     /// The change that this node runs as the leader.
     active: Option<leader::ActiveChange>,
+    /// The number of changes that this node has begun since it started.
     changes_led: u64,
     /// The nodes that have timed out in a change, and not answered since. Gossip is not enough to
     /// know them: behind a one-way partition, a node is heard but cannot be reached.
@@ -194,10 +195,10 @@ impl Agent {
         now: Time,
         rng: RandomBits,
     ) -> Agent {
-        let known = adopted.nodes().into_iter().map(|member| (member.id, Some(member.label)));
-        let known = known.chain(contact.map(|node| (node, None)));
+        let members = adopted.nodes().into_iter().map(|member| (member.id, Some(member.label)));
+        let peers = members.chain(contact.map(|node| (node, None)));
         let mut membership =
-            Membership::new(me, label, durable.incarnation, known, options.membership, now);
+            Membership::new(me, label, durable.incarnation, peers, options.membership, now);
         membership.set_epoch(adopted.epoch());
         Agent {
             me,
@@ -235,8 +236,8 @@ impl Agent {
 
     /// Runs whatever is due: a gossip round, a heartbeat, a campaign, a resend or a leader task.
     pub(crate) fn on_time(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
-        self.gossip(out, |membership, gossip| membership.on_time(now, rng, gossip));
-        self.elect(now, out, |election, votes| election.on_time(now, rng, votes));
+        self.with_membership(out, |membership, effects| membership.on_time(now, rng, effects));
+        self.with_election(now, out, |election, effects| election.on_time(now, rng, effects));
         self.on_change_time(now, out);
         self.fetch_newer_topology(now, out);
         self.start_due_task(now, out);
@@ -253,35 +254,52 @@ impl Agent {
     ) {
         match msg {
             AgentMessage::Gossip { bytes, leader } => {
-                let dropped = self.membership.dropped();
-                self.gossip(out, |membership, gossip| {
-                    membership.on_gossip(now, from, &bytes, gossip)
-                });
-                self.reject_removed_nodes(now, out);
-
-                // Corrupt gossip is dropped entirely (MEM-5), including the leader that it names.
-                let is_intact = self.membership.dropped() == dropped;
-                if is_intact && let Some((term, leader)) = leader {
-                    self.elect(now, out, |election, votes| {
-                        election.learn_leader(term, leader, votes)
-                    });
-                    if leader == from {
-                        self.elect(now, out, |election, votes| {
-                            election.correct_leader(term, leader, votes)
-                        });
-                    }
-                }
+                self.on_gossip(now, from, &bytes, leader, out)
             }
             AgentMessage::Election(message) => {
-                self.elect(now, out, |election, votes| {
-                    election.on_message(now, from, message, rng, votes)
+                self.with_election(now, out, |election, effects| {
+                    election.on_message(now, from, message, rng, effects)
                 });
             }
             AgentMessage::Fetch => {
                 out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted))))
             }
-            AgentMessage::Topology(topology) if topology.epoch() <= self.adopted.epoch() => {}
-            AgentMessage::Topology(topology) => out.events.push(AgentEvent::Committed(topology)),
+            AgentMessage::Topology(topology) => {
+                if topology.epoch() > self.adopted.epoch() {
+                    out.events.push(AgentEvent::Committed(topology));
+                }
+            }
+        }
+    }
+
+    /// Passes gossip to the membership, and the `leader` that it names to the election.
+    fn on_gossip(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        bytes: &[u8],
+        leader: Option<(u64, NodeId)>,
+        out: &mut AgentOutbox,
+    ) {
+        let dropped_before = self.membership.dropped();
+        self.with_membership(out, |membership, effects| {
+            membership.on_gossip(now, from, bytes, effects)
+        });
+        self.reject_removed_nodes(now, out);
+
+        // Corrupt gossip is dropped entirely (MEM-5), including the leader that it names.
+        if self.membership.dropped() != dropped_before {
+            return;
+        }
+
+        let Some((term, leader)) = leader else { return };
+        self.with_election(now, out, |election, effects| {
+            election.learn_leader(term, leader, effects)
+        });
+        if leader == from {
+            self.with_election(now, out, |election, effects| {
+                election.correct_leader(term, leader, effects)
+            });
         }
     }
 
@@ -295,11 +313,13 @@ impl Agent {
         out: &mut AgentOutbox,
     ) {
         match msg {
-            AgentMessage::Gossip { bytes, .. } => self.gossip(out, |membership, gossip| {
-                // After a restart only the topology knows of the removal.
-                membership.remove(from, now, gossip);
-                membership.on_gossip(now, from, &bytes, gossip);
-            }),
+            AgentMessage::Gossip { bytes, .. } => {
+                self.with_membership(out, |membership, effects| {
+                    // After a restart only the topology knows of the removal.
+                    membership.remove(from, now, effects);
+                    membership.on_gossip(now, from, &bytes, effects);
+                })
+            }
             AgentMessage::Fetch => {
                 out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted))))
             }
@@ -311,7 +331,9 @@ impl Agent {
     pub(crate) fn on_durable(&mut self, now: Time, write: &DurableWrite, out: &mut AgentOutbox) {
         match *write {
             DurableWrite::Ballot { serial, .. } => {
-                self.elect(now, out, |election, votes| election.on_durable(now, serial, votes));
+                self.with_election(now, out, |election, effects| {
+                    election.on_durable(now, serial, effects)
+                });
             }
             DurableWrite::Incarnation(incarnation) => {
                 self.membership.on_incarnation_durable(incarnation)
@@ -337,13 +359,16 @@ impl Agent {
         for member in topology.nodes() {
             self.membership.meet(member.id, Some(member.label), now);
         }
-        for member in self.view(now).into_iter().filter(|member| topology.has_removed(member.node))
-        {
-            self.gossip(out, |membership, gossip| membership.remove(member.node, now, gossip));
+        for member in self.view(now) {
+            if topology.has_removed(member.node) {
+                self.with_membership(out, |membership, effects| {
+                    membership.remove(member.node, now, effects)
+                });
+            }
         }
 
-        self.elect(now, out, |election, votes| {
-            election.learn(now, Arc::clone(topology), rng, votes)
+        self.with_election(now, out, |election, effects| {
+            election.learn(now, Arc::clone(topology), rng, effects)
         });
     }
 
@@ -354,7 +379,7 @@ impl Agent {
 
     /// Reports that the node has lost synced records. See [`Election::lose_vote`].
     pub(crate) fn on_rolled_back(&mut self, now: Time, out: &mut AgentOutbox) {
-        self.elect(now, out, Election::lose_vote);
+        self.with_election(now, out, Election::lose_vote);
     }
 
     /// Reports that the leader of `term` has restored the node. See [`Election::regain_vote`].
@@ -365,12 +390,14 @@ impl Agent {
         rng: RandomBits,
         out: &mut AgentOutbox,
     ) {
-        self.elect(now, out, |election, votes| election.regain_vote(now, term, rng, votes));
+        self.with_election(now, out, |election, effects| {
+            election.regain_vote(now, term, rng, effects)
+        });
     }
 
     /// Announces an orderly shutdown. See [`Membership::leave`].
     pub(crate) fn leave(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
-        self.gossip(out, |membership, gossip| membership.leave(now, rng, gossip));
+        self.with_membership(out, |membership, effects| membership.leave(now, rng, effects));
     }
 
     /// Appoints other voters. See [`Election::appoint`].
@@ -381,7 +408,9 @@ impl Agent {
         rng: RandomBits,
         out: &mut AgentOutbox,
     ) {
-        self.elect(now, out, |election, votes| election.appoint(now, voters, rng, votes));
+        self.with_election(now, out, |election, effects| {
+            election.appoint(now, voters, rng, effects)
+        });
     }
 
     /// Makes the node campaign at the next chance, without waiting for the election timeout.
@@ -425,19 +454,21 @@ impl Agent {
     /// the node, and a recently started agent would mistake it for a new member.
     fn reject_removed_nodes(&mut self, now: Time, out: &mut AgentOutbox) {
         use MembershipEvent::{Died, Joined, Left};
-        let mut removed = Vec::new();
+
+        // Withdraw the events that announce such nodes, then remove the nodes again.
+        let mut removed_nodes = Vec::new();
         out.events.retain(|event| match *event {
             AgentEvent::Membership(Joined { node } | Died { node } | Left { node })
                 if self.adopted.has_removed(node) =>
             {
-                removed.push(node);
+                removed_nodes.push(node);
                 false
             }
             _ => true,
         });
 
-        for node in removed {
-            self.gossip(out, |membership, gossip| membership.remove(node, now, gossip));
+        for node in removed_nodes {
+            self.with_membership(out, |membership, effects| membership.remove(node, now, effects));
         }
     }
 
@@ -453,57 +484,58 @@ impl Agent {
     }
 
     /// Calls the membership and moves its effects to `out`.
-    fn gossip(
+    fn with_membership(
         &mut self,
         out: &mut AgentOutbox,
         call: impl FnOnce(&mut Membership, &mut MembershipOutbox),
     ) {
-        let mut gossip = MembershipOutbox::default();
-        let reborn = self.membership.reborn();
-        call(&mut self.membership, &mut gossip);
+        let mut effects = MembershipOutbox::default();
+        let incarnations_before = self.membership.incarnations_seen();
+        call(&mut self.membership, &mut effects);
 
         let leader = self.leader().map(|leader| (self.election.term(), leader));
-        for (to, bytes) in gossip.messages {
+        for (to, bytes) in effects.messages {
             out.messages.push((to, AgentMessage::Gossip { bytes: bytes.into(), leader }));
         }
 
         // A task may have failed only because this node was down, so retry without waiting.
         let is_back = |event: &MembershipEvent| matches!(event, MembershipEvent::Returned { .. });
-        if self.membership.reborn() != reborn || gossip.events.iter().any(is_back) {
+        let has_new_incarnation = self.membership.incarnations_seen() != incarnations_before;
+        if has_new_incarnation || effects.events.iter().any(is_back) {
             self.backoffs.clear();
         }
 
-        out.events.extend(gossip.events.into_iter().map(AgentEvent::Membership));
-        if let Some(incarnation) = gossip.persist_incarnation {
+        out.events.extend(effects.events.into_iter().map(AgentEvent::Membership));
+        if let Some(incarnation) = effects.persist_incarnation {
             out.writes.push(DurableWrite::Incarnation(incarnation));
         }
     }
 
     /// Calls the election, moves its effects to `out`, and reacts to commits and leadership
     /// changes.
-    fn elect(
+    fn with_election(
         &mut self,
         now: Time,
         out: &mut AgentOutbox,
         call: impl FnOnce(&mut Election, &mut ElectionOutbox),
     ) {
-        let mut votes = ElectionOutbox::default();
-        call(&mut self.election, &mut votes);
+        let mut effects = ElectionOutbox::default();
+        call(&mut self.election, &mut effects);
         let first_new = out.events.len();
-        out.append(votes);
+        out.append(effects);
         self.follow_election(now, first_new, out);
     }
 }
 
 impl AgentOutbox {
-    fn append(&mut self, votes: ElectionOutbox) {
-        self.messages.extend(
-            votes.messages.into_iter().map(|(to, message)| (to, AgentMessage::Election(message))),
-        );
-        if let Some((serial, ballot)) = votes.persist {
+    fn append(&mut self, effects: ElectionOutbox) {
+        for (to, message) in effects.messages {
+            self.messages.push((to, AgentMessage::Election(message)));
+        }
+        if let Some((serial, ballot)) = effects.persist {
             self.writes.push(DurableWrite::Ballot { serial, ballot });
         }
-        self.events.extend(votes.events.into_iter().map(|event| match event {
+        self.events.extend(effects.events.into_iter().map(|event| match event {
             ElectionEvent::Elected { term } => AgentEvent::Elected { term },
             ElectionEvent::Deposed { term } => AgentEvent::Deposed { term },
             ElectionEvent::Committed(topology) => AgentEvent::Committed(topology),

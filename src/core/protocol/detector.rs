@@ -9,7 +9,7 @@
 //! Failure Detector", 2004, with Cassandra's distribution).
 //!
 //! The detector trusts its caller's clock. An observer that was paused must call
-//! [`Arrivals::forgive`].
+//! [`Arrivals::discount_pause`].
 
 use std::f64::consts::LN_10;
 
@@ -55,13 +55,12 @@ impl Default for DetectorOptions {
 impl DetectorOptions {
     /// Returns how long a peer with heartbeat interval `mean` may be silent before it is convicted.
     pub(crate) fn conviction_after(&self, mean: Duration) -> Duration {
-        Duration::from_micros(
-            (self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64,
-        )
+        let mean = self.clamp_mean(mean.as_micros() as f64);
+        Duration::from_micros((self.convict_at * LN_10 * mean) as u64)
     }
 
     /// Clamps a mean interval, in microseconds.
-    fn bounded(&self, mean: f64) -> f64 {
+    fn clamp_mean(&self, mean: f64) -> f64 {
         mean.min(self.most_mean.as_micros() as f64).max(self.least_mean.as_micros() as f64)
     }
 }
@@ -99,14 +98,14 @@ impl Arrivals {
     pub(crate) fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
         let mean = match self.count {
             0 => options.first_interval.as_micros() as f64,
-            _ => options.bounded(self.mean),
+            _ => options.clamp_mean(self.mean),
         };
         now.since(self.last).as_micros() as f64 / (mean * LN_10)
     }
 
     /// Shortens the current silence by `pause`, a time in which the observer itself could not
     /// listen.
-    pub(crate) fn forgive(&mut self, pause: Duration, now: Time) {
+    pub(crate) fn discount_pause(&mut self, pause: Duration, now: Time) {
         self.last = (self.last + pause).min(now).max(self.last);
     }
 }

@@ -229,6 +229,7 @@ impl Election {
             return;
         }
 
+        // A message from a higher term makes this node a follower in that term.
         if message.term() > self.state.term {
             // A leader's election timer does not run, so its old deadline would start a campaign at
             // once.
@@ -267,6 +268,7 @@ impl Election {
             // The old leader learns the term from the answer, and steps down.
             Heartbeat { .. } | Propose { .. } => self.report_progress(from, out),
             Progress { newest, .. } if is_current => self.on_progress(now, from, newest, out),
+            // Outdated replies and refused pre-votes change nothing.
             PreVoteAnswer { .. } | VoteAnswer { .. } | Progress { .. } => {}
         }
     }
@@ -325,21 +327,24 @@ impl Election {
         topology: Arc<Topology>,
         out: &mut ElectionOutbox,
     ) -> Result<(), NotReady> {
-        let old = &self.committed.record().voters;
-        let new = &topology.record().voters;
+        let old_voters = &self.committed.record().voters;
+        let new_voters = &topology.record().voters;
         if !self.is_leader() {
             return Err(NotReady::NotLeader);
-        } else if !self.is_ready_to_propose() {
+        }
+        if !self.is_ready_to_propose() {
             return Err(NotReady::Busy);
-        } else if Some(topology.epoch().0) != self.committed.epoch().0.checked_add(1) {
+        }
+        if Some(topology.epoch().0) != self.committed.epoch().0.checked_add(1) {
             return Err(NotReady::Epoch);
-        } else if new.is_empty() {
+        }
+        if new_voters.is_empty() {
             return Err(NotReady::Voters);
         }
 
         // If the voters change, the old ones must agree too. Otherwise each set could commit a
         // topology of its own.
-        let former = if old == new { Vec::new() } else { old.clone() };
+        let former = if old_voters == new_voters { Vec::new() } else { old_voters.clone() };
         self.replicate(now, topology, former, out);
         Ok(())
     }
@@ -356,9 +361,9 @@ impl Election {
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
-        if self.has_lost_vote
-            || self.appointment().is_some_and(|open| open.record().voters == voters)
-        {
+        let is_repeated =
+            self.appointment().is_some_and(|topology| topology.record().voters == voters);
+        if self.has_lost_vote || is_repeated {
             return;
         }
 
@@ -368,9 +373,10 @@ impl Election {
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
         let mut record = TopologyRecord { epoch, voters, ..self.committed.record().clone() };
-        if record.can_abort()
-            || !record.next_members().iter().any(|member| record.voters.contains(&member.id))
-        {
+
+        let next_ring_has_voter =
+            record.next_members().iter().any(|member| record.voters.contains(&member.id));
+        if record.can_abort() || !next_ring_has_voter {
             record.change = None;
             record.dead.clear();
         }
@@ -391,12 +397,12 @@ impl Election {
     pub(crate) fn learn(
         &mut self,
         now: Time,
-        known: Arc<Topology>,
+        topology: Arc<Topology>,
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
-        if known.epoch() > self.committed.epoch() {
-            self.committed = known;
+        if topology.epoch() > self.committed.epoch() {
+            self.committed = topology;
             // A leader knows its own commits first, so this one is from another leader.
             self.step_down(out);
             self.await_leader(now, rng);
@@ -466,11 +472,11 @@ impl Election {
 
     /// Returns the leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
-        let heard = self.leader.map(|(leader, _)| leader);
+        let direct_leader = self.leader.map(|(leader, _)| leader);
         match self.gossiped_leader {
             Some((term, leader)) if term > self.state.term => Some(leader),
-            Some((term, leader)) if term == self.state.term => heard.or(Some(leader)),
-            _ => heard,
+            Some((term, leader)) if term == self.state.term => direct_leader.or(Some(leader)),
+            _ => direct_leader,
         }
     }
 
@@ -532,10 +538,10 @@ impl Election {
         self.reset_timer(now, rng);
     }
 
+    /// Returns `true` if this node leads, or has heard from the leader within the shortest timeout.
     fn hears_leader(&self, now: Time) -> bool {
-        self.leader.is_some_and(|(_, heard)| {
-            self.is_leader() || now.since(heard) < self.options.shortest_timeout
-        })
+        let Some((_, heard_at)) = self.leader else { return false };
+        self.is_leader() || now.since(heard_at) < self.options.shortest_timeout
     }
 
     /// Starts the election timer. A sole voter does not wait.
@@ -553,16 +559,15 @@ impl Election {
         self.deadline = now + shortest_timeout + Duration::from_micros(rng() % spread);
     }
 
+    /// Returns the position of the newest topology that this node has accepted, synced or not.
     fn newest(&self) -> TopologyOrder {
         self.state.newest(&self.committed)
     }
 
     /// Returns the accepted topology, if it is newer than the committed one.
     pub fn uncommitted(&self) -> Option<&AcceptedTopology> {
-        self.state
-            .accepted
-            .as_ref()
-            .filter(|accepted| accepted.topology.epoch() > self.committed.epoch())
+        let accepted = self.state.accepted.as_ref()?;
+        if accepted.topology.epoch() > self.committed.epoch() { Some(accepted) } else { None }
     }
 
     /// Returns the voters whose majorities elect a leader and commit a proposal, as far as this

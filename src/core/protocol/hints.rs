@@ -181,21 +181,25 @@ impl Hints {
         // A hint that ends at once counts as created too, so that the counts add up (HINT-1).
         self.counts.created += 1;
         let id = self.counts.created;
-        let place = (hint.target, hint.key.clone());
 
-        let old = self.by_key.get(&place).and_then(|old| self.by_id.get_key_value(old));
-        if old.is_some_and(|(_, old)| !hint.entry.supersedes(&old.entry)) {
+        // Only the newest entry is kept per replica and key.
+        let target_and_key = (hint.target, hint.key.clone());
+        let old_id = self.by_key.get(&target_and_key).copied();
+        let old_hint = old_id.and_then(|old_id| self.by_id.get(&old_id));
+        if let Some(old_hint) = old_hint
+            && !hint.entry.supersedes(&old_hint.entry)
+        {
             return Some(self.count(HintOutcome::Superseded));
         }
-        if !self.has_room(&hint, old.map(|(_, old)| old)) {
+        if !self.has_room(&hint, old_hint) {
             return Some(self.count(HintOutcome::NoRoom));
         }
         // Drop the old hint only after the limit check, or the replica could be left with neither.
-        if let Some((&old_id, _)) = old {
+        if let Some(old_id) = old_id {
             self.end(old_id, HintOutcome::Superseded);
         }
 
-        self.by_key.insert(place, id);
+        self.by_key.insert(target_and_key, id);
         if let Some(put) = hint.put {
             self.by_put.insert((hint.target, put), id);
         }
@@ -213,11 +217,11 @@ impl Hints {
             return false;
         }
 
-        let freed = replaced.map_or(0, Hint::bytes);
+        let freed_bytes = replaced.map_or(0, Hint::bytes);
         let target_bytes = self.queues.get(&hint.target).map_or(0, |queue| queue.bytes);
         let total_bytes: usize = self.queues.values().map(|queue| queue.bytes).sum();
-        target_bytes - freed + hint.bytes() <= self.options.max_bytes_per_target
-            && total_bytes - freed + hint.bytes() <= self.options.max_bytes
+        target_bytes - freed_bytes + hint.bytes() <= self.options.max_bytes_per_target
+            && total_bytes - freed_bytes + hint.bytes() <= self.options.max_bytes
     }
 
     /// Returns the ids of the expired hints, which the caller must end. O(hints).
@@ -230,10 +234,15 @@ impl Hints {
     /// hints in flight).
     pub(crate) fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
-        for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
-            let lost =
+        for (&target, queue) in &mut self.queues {
+            if !is_up(target) {
+                continue;
+            }
+
+            // Hints without a reply go back into the queue.
+            let timed_out =
                 queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
-            for (id, _) in lost {
+            for (id, _) in timed_out {
                 queue.waiting.insert(id);
                 queue.pace.on_silence();
             }
@@ -255,9 +264,14 @@ impl Hints {
 
     /// Returns the next time at which a timer can make hints due. O(replicas).
     pub(crate) fn next_check(&self, now: Time) -> Time {
-        let ends_of_pauses =
-            self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
-        ends_of_pauses.fold(now + Hints::CHECK_EVERY, Time::min)
+        let mut next_check = now + Hints::CHECK_EVERY;
+        for queue in self.queues.values() {
+            let resume_at = queue.pace.resume_at();
+            if resume_at > now {
+                next_check = next_check.min(resume_at);
+            }
+        }
+        next_check
     }
 
     /// Records the latency of a reply to a hint. The hint may already have ended.
@@ -281,10 +295,8 @@ impl Hints {
 
     /// Makes a hint that is in flight due again at once.
     pub(crate) fn retry(&mut self, id: u64) {
-        let Some(queue) = self.by_id.get(&id).and_then(|hint| self.queues.get_mut(&hint.target))
-        else {
-            return;
-        };
+        let Some(hint) = self.by_id.get(&id) else { return };
+        let Some(queue) = self.queues.get_mut(&hint.target) else { return };
         if queue.in_flight.remove(&id).is_some() {
             queue.waiting.insert(id);
         }
@@ -312,15 +324,16 @@ impl Hints {
     /// Replaces each hint whose target is no longer a replica of its key by hints for the current
     /// replicas. O(hints).
     pub(crate) fn redirect(&mut self, topology: &Topology) {
-        // If a key has no replicas at all, its hint stays: there is nobody to redirect it to.
-        let is_misdirected = |(_, hint): &(&u64, &Hint)| {
-            !topology.replicas(hint.key.token()).is_empty()
-                && !topology.is_replica(hint.target, hint.key.token())
-        };
-        let misdirected: Vec<u64> =
-            self.by_id.iter().filter(is_misdirected).map(|(id, _)| *id).collect();
+        let mut misdirected_ids = Vec::new();
+        for (&id, hint) in &self.by_id {
+            // If a key has no replicas at all, its hint stays: there is nobody to redirect it to.
+            let token = hint.key.token();
+            if !topology.replicas(token).is_empty() && !topology.is_replica(hint.target, token) {
+                misdirected_ids.push(id);
+            }
+        }
 
-        for id in misdirected {
+        for id in misdirected_ids {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
             for &target in topology.replicas(hint.key.token()).as_slice() {
                 // A reply from before the ring change does not prove what the replica has now.

@@ -11,6 +11,11 @@
 //! into the future. Only a write that encounters the version goes above it: see
 //! [`HybridClock::next_above`].
 //!
+//! # Counters
+//! A counter orders one coordinator's versions within a microsecond. Its low 16 bits start at a
+//! random salt after a restart. The next 15 bits number *blocks* of 2^16 counters: a clock that may
+//! repeat its timestamps moves on to a later block. The top bit is [`ABOVE_FUTURE`].
+//!
 //! # Caveats
 //! Two coordinators that have not heard of each other order their writes by their physical clocks,
 //! if these differ by less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
@@ -37,6 +42,7 @@ pub(crate) struct HybridClock {
     highest_counter: u32,
     /// The newest version that was issued or seen.
     last: Version,
+    /// True if [`HybridClock::next`] issued `last`, and false if it was only seen.
     has_issued_last: bool,
     /// Like `last`, but including versions from the future. It never decreases.
     newest: Version,
@@ -72,24 +78,26 @@ impl HybridClock {
 
     /// Issues a version above every version issued or seen, except those from the future.
     pub fn next(&mut self, now: Time) -> Version {
-        self.fall_back(now);
+        self.reset_after_backward_jump(now);
 
         // Versions are ordered by time, then by coordinator, then by counter.
         let last = self.last;
         self.last = if now > last.time {
+            // The usual case: physical time has moved on.
             self.first_at(now)
         } else if last.coordinator < self.coordinator {
+            // The higher coordinator id is enough to exceed `last`.
             self.first_at(last.time)
         } else if self.has_issued_last {
-            self.count_on(last.counter.checked_add(1))
+            self.with_counter(last.counter.checked_add(1))
         } else if last.coordinator == self.coordinator {
             // This node issued `last` before a restart or a clock step, and perhaps later versions
-            // too. Skip the block.
+            // too. Skip the rest of its block of counters.
             let end_of_block = last.counter | u32::from(u16::MAX);
-            self.count_on(end_of_block.checked_add(1 + self.first_counter))
+            self.with_counter(end_of_block.checked_add(1 + self.first_counter))
         } else {
             // In that microsecond, every version of this coordinator is below `last`.
-            self.count_on(None)
+            self.next_microsecond()
         };
         self.has_issued_last = true;
         self.highest_counter = self.highest_counter.max(self.last.counter);
@@ -120,7 +128,7 @@ impl HybridClock {
 
     /// Records a version seen in a request, a reply or a WAL.
     pub fn observe(&mut self, now: Time, version: Version) {
-        self.fall_back(now);
+        self.reset_after_backward_jump(now);
         self.observe_time(now, version.time);
         self.newest = self.newest.max(version);
         if version > self.last && !is_from_future(version, now) {
@@ -153,29 +161,38 @@ impl HybridClock {
     /// there is no tolerance, or that version would hide writes during the last 500 ms before its
     /// timestamp.
     pub(crate) fn horizon(&self, now: Time) -> Time {
-        if Some(now) < self.future { now } else { now + MAX_AHEAD }
+        match self.future {
+            Some(future) if now < future => now,
+            _ => now + MAX_AHEAD,
+        }
     }
 
     /// Resets the clock if physical time has jumped backwards.
-    fn fall_back(&mut self, now: Time) {
+    fn reset_after_backward_jump(&mut self, now: Time) {
         if is_from_future(self.last, now) {
             self.observe_time(now, self.last.time);
             self.last = Version::ZERO;
             self.has_issued_last = false;
-            // These timestamps will repeat, so switch to unused counters.
-            let blocks = (self.highest_counter.max(self.first_counter) - self.first_counter) >> 16;
-            self.first_counter = (self.first_counter + ((blocks + 1) << 16)) % ABOVE_FUTURE;
+
+            // These timestamps will repeat, so skip all blocks of counters that were used.
+            let used_counters = self.highest_counter.saturating_sub(self.first_counter);
+            let used_blocks = (used_counters >> 16) + 1;
+            self.first_counter = (self.first_counter + (used_blocks << 16)) % ABOVE_FUTURE;
             self.highest_counter = 0;
         }
     }
 
     /// Returns `last` with a new `counter`. Moves on to the next microsecond if `counter` is `None`
     /// or too large.
-    fn count_on(&self, counter: Option<u32>) -> Version {
+    fn with_counter(&self, counter: Option<u32>) -> Version {
         match counter {
             Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },
-            _ => self.first_at(self.last.time + Duration::from_micros(1)),
+            _ => self.next_microsecond(),
         }
+    }
+
+    fn next_microsecond(&self) -> Version {
+        self.first_at(self.last.time + Duration::from_micros(1))
     }
 
     fn first_at(&self, time: Time) -> Version {

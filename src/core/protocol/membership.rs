@@ -75,7 +75,7 @@ pub struct Membership {
     options: MembershipOptions,
     /// This node's record. Its incarnation is the durable one; while that is 0, the node sends
     /// nothing.
-    own: MemberRecord,
+    own_record: MemberRecord,
     /// The incarnation that the node wants, and the last one that it has asked the driver to
     /// persist.
     wanted_incarnation: u64,
@@ -87,15 +87,16 @@ pub struct Membership {
     responsive: Vec<NodeId>,
     doubtful: Vec<NodeId>,
     /// The new suspects of this round. They are told, so that they can refute.
-    accused: Vec<NodeId>,
+    new_suspects: Vec<NodeId>,
     wake_at: Time,
     /// The time of the last message from anybody.
     last_contact: Time,
     /// The first id of the next digest, if the members do not fit into one message.
     cursor: NodeId,
+    /// The number of [urgent rounds](URGENT_ROUNDS) that are left.
     urgent_rounds: u8,
     dropped: u64,
-    reborn: u64,
+    incarnations_seen: u64,
     /// Reused buffers for the updates of an incoming and of an outgoing message.
     incoming: Vec<MemberUpdate>,
     outgoing: Vec<MemberUpdate>,
@@ -179,19 +180,19 @@ impl Membership {
             me,
             label,
             options,
-            own: MemberRecord::default(),
+            own_record: MemberRecord::default(),
             wanted_incarnation: incarnation.saturating_add(1),
             requested_incarnation: 0,
             members: Vec::new(),
             responsive: Vec::new(),
             doubtful: Vec::new(),
-            accused: Vec::new(),
+            new_suspects: Vec::new(),
             wake_at: now,
             last_contact: now,
             cursor: NodeId(0),
             urgent_rounds: URGENT_ROUNDS,
             dropped: 0,
-            reborn: 0,
+            incarnations_seen: 0,
             incoming: Vec::new(),
             outgoing: Vec::new(),
         };
@@ -204,14 +205,15 @@ impl Membership {
     /// Adds a member that is not known from gossip: the contact for joining, or a member of the
     /// topology.
     pub(crate) fn meet(&mut self, node: NodeId, label: Option<Arc<str>>, now: Time) {
-        if let Some(member) = self.member_or_insert(node, now) {
-            member.label = label.or(member.label.take());
+        let Some(member) = self.member_or_insert(node, now) else { return };
+        if label.is_some() {
+            member.label = label;
         }
     }
 
     /// Returns the time at which [`Membership::on_time`] is due; never, once the node is removed.
     pub(crate) fn wake_at(&self) -> Time {
-        if self.own.removed { Time::NEVER } else { self.wake_at }
+        if self.own_record.removed { Time::NEVER } else { self.wake_at }
     }
 
     /// Runs one round if it is due: checks all members for failure, then gossips.
@@ -224,24 +226,22 @@ impl Membership {
 
         // Jitter keeps nodes that started together from gossiping in lockstep.
         let jitter = self.options.interval.as_micros() / 4;
-        self.wake_at = now
-            + Duration::from_micros(
-                self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1),
-            );
+        let shortest_wait = self.options.interval.as_micros() - jitter / 2;
+        self.wake_at = now + Duration::from_micros(shortest_wait + rng() % jitter.max(1));
 
         // The node is silent until its incarnation is durable. Otherwise a restart could use the
         // same one again.
-        if self.own.incarnation > 0 {
-            self.own.heartbeat += 1;
-            self.judge(now, out);
+        if self.own_record.incarnation > 0 {
+            self.own_record.heartbeat += 1;
+            self.run_detector(now, out);
             self.send_digest(now, rng, out);
         }
     }
 
     /// Reports that the node's `incarnation` is synced. From now on it is gossiped.
     pub fn on_incarnation_durable(&mut self, incarnation: u64) {
-        if incarnation > self.own.incarnation {
-            self.own.incarnation = incarnation;
+        if incarnation > self.own_record.incarnation {
+            self.own_record.incarnation = incarnation;
             self.urgent_rounds = URGENT_ROUNDS;
         }
     }
@@ -254,10 +254,10 @@ impl Membership {
         rng: &mut dyn FnMut() -> u64,
         out: &mut MembershipOutbox,
     ) {
-        self.own.state = MemberState::Left;
+        self.own_record.state = MemberState::Left;
         self.urgent_rounds = URGENT_ROUNDS;
-        self.own.heartbeat += 1;
-        if self.own.incarnation > 0 {
+        self.own_record.heartbeat += 1;
+        if self.own_record.incarnation > 0 {
             self.send_digest(now, rng, out);
         }
     }
@@ -269,7 +269,7 @@ impl Membership {
             return;
         }
         if node == self.me {
-            self.own.removed = true;
+            self.own_record.removed = true;
         } else {
             let Some(member) = self.member_or_insert(node, now) else { return };
             member.record.removed = true;
@@ -280,45 +280,47 @@ impl Membership {
 
     /// Gossips the epoch of the node's topology, so that members that lag can fetch it.
     pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
-        if epoch != self.own.epoch {
-            self.own.epoch = epoch;
+        if epoch != self.own_record.epoch {
+            self.own_record.epoch = epoch;
             // Other nodes take the epoch only from a record with a later heartbeat.
-            self.own.heartbeat += 1;
+            self.own_record.heartbeat += 1;
         }
     }
 
     /// Gossips the health of the node's data, so that the leader can act on it.
     pub(crate) fn set_condition(&mut self, condition: DataHealth) {
-        if condition != self.own.condition {
-            self.own.condition = condition;
+        if condition != self.own_record.condition {
+            self.own_record.condition = condition;
             // Other nodes take the condition only from a record with a later heartbeat.
-            self.own.heartbeat += 1;
+            self.own_record.heartbeat += 1;
         }
     }
 
     /// Returns the id, the incarnation and the state of each member in the
     /// [view](Membership::view). O(members).
     pub fn states(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, MemberState)> {
-        let others =
-            self.shown(now).map(|member| (member.node, member.record.incarnation, member.state()));
-        let own = if self.own.removed {
+        let others = self
+            .visible_members(now)
+            .map(|member| (member.node, member.record.incarnation, member.state()));
+        let this_node = if self.own_record.removed {
             None
         } else {
-            Some((self.me, self.own.incarnation, self.own.state))
+            Some((self.me, self.own_record.incarnation, self.own_record.state))
         };
-        others.chain(own)
+        others.chain(this_node)
     }
 
     /// Returns all members that are not removed or forgotten, ascending by id, this node included.
     /// O(members).
     pub fn view(&self, now: Time) -> Vec<MemberView> {
         let mut view: Vec<MemberView> =
-            self.shown(now).map(|member| member.view(now, &self.options)).collect();
-        if let MemberRecord { state, incarnation, epoch, removed: false, .. } = self.own {
+            self.visible_members(now).map(|member| member.view(now, &self.options)).collect();
+        if !self.own_record.removed {
+            let MemberRecord { state, incarnation, epoch, .. } = self.own_record;
             let label = Some(Arc::clone(&self.label));
-            let at = view.partition_point(|member| member.node < self.me);
+            let index = view.partition_point(|member| member.node < self.me);
             view.insert(
-                at,
+                index,
                 MemberView { node: self.me, label, state, phi: 0.0, incarnation, epoch },
             );
         }
@@ -327,36 +329,38 @@ impl Membership {
 
     /// Returns `true` if `node` is a member that is up or suspect, so that it is worth asking.
     pub fn is_up(&self, node: NodeId) -> bool {
-        self.believed(node).is_some_and(|record| record.is_up())
+        self.believed_record(node).is_some_and(|record| record.is_up())
     }
 
     /// Returns `true` if `node` was removed permanently.
     pub fn is_removed(&self, node: NodeId) -> bool {
-        self.believed(node).is_some_and(|record| record.removed)
+        self.believed_record(node).is_some_and(|record| record.removed)
     }
 
     /// Returns the newest epoch among the other members that are up, and a member that has it.
     /// O(members).
     pub(crate) fn newest_epoch(&self) -> Option<(Epoch, NodeId)> {
-        let up = self.members.iter().filter(|member| member.believed().is_up());
-        up.map(|member| (member.record.epoch, member.node)).max_by_key(|(epoch, _)| *epoch)
+        let live_members = self.members.iter().filter(|member| member.believed_record().is_up());
+        live_members
+            .map(|member| (member.record.epoch, member.node))
+            .max_by_key(|(epoch, _)| *epoch)
     }
 
     /// Returns the latest state that `node` has gossiped about itself. O(log members).
     pub fn self_report(&self, node: NodeId) -> SelfReport {
         let MemberRecord { incarnation, epoch, condition, .. } =
-            self.believed(node).unwrap_or_default();
+            self.believed_record(node).unwrap_or_default();
         SelfReport { incarnation, epoch, condition }
     }
 
     /// Returns this node's durable incarnation, or 0 while it has none.
     pub fn incarnation(&self) -> u64 {
-        self.own.incarnation
+        self.own_record.incarnation
     }
 
     /// Returns the number of new member incarnations seen so far.
-    pub(crate) fn reborn(&self) -> u64 {
-        self.reborn
+    pub(crate) fn incarnations_seen(&self) -> u64 {
+        self.incarnations_seen
     }
 
     /// Returns the number of messages that were dropped as corrupt or invalid.
@@ -381,28 +385,33 @@ impl Membership {
     /// list is full.
     fn member_or_insert(&mut self, node: NodeId, now: Time) -> Option<&mut RemoteMember> {
         match self.position(node) {
-            Ok(at) => self.members.get_mut(at),
+            Ok(index) => self.members.get_mut(index),
             Err(_) if node == self.me || self.members.len() >= MAX_KNOWN => None,
-            Err(at) => Some(self.members.insert_mut(at, RemoteMember::new(node, now))),
+            Err(index) => Some(self.members.insert_mut(index, RemoteMember::new(node, now))),
         }
     }
 
     /// Returns the record of `node`, which may be this node, with the state that this node
     /// believes.
-    fn believed(&self, node: NodeId) -> Option<MemberRecord> {
-        if node == self.me { Some(self.own) } else { self.member(node).map(RemoteMember::believed) }
+    fn believed_record(&self, node: NodeId) -> Option<MemberRecord> {
+        if node == self.me {
+            Some(self.own_record)
+        } else {
+            self.member(node).map(RemoteMember::believed_record)
+        }
     }
 
     /// Returns the other members that users see: those that are neither removed nor forgotten.
-    fn shown(&self, now: Time) -> impl Iterator<Item = &RemoteMember> {
+    fn visible_members(&self, now: Time) -> impl Iterator<Item = &RemoteMember> {
         let members = self.members.iter().filter(|member| !member.record.removed);
         members.filter(move |member| {
             member.record.incarnation == 0 || member.is_gossiped(now, &self.options)
         })
     }
 
+    /// Asks the driver to persist the wanted incarnation, unless it has been asked already.
     fn request_incarnation(&mut self, out: &mut MembershipOutbox) {
-        if self.wanted_incarnation > self.requested_incarnation && !self.own.removed {
+        if self.wanted_incarnation > self.requested_incarnation && !self.own_record.removed {
             self.requested_incarnation = self.wanted_incarnation;
             out.persist_incarnation = Some(self.wanted_incarnation);
         }
@@ -413,40 +422,39 @@ impl Membership {
     fn notice_pause(&mut self, now: Time) {
         let late = now.since(self.wake_at);
         if late > self.options.interval {
-            self.forgive(late, now);
+            self.discount_pause(late, now);
             self.wake_at = now;
         }
     }
 
-    fn forgive(&mut self, pause: Duration, now: Time) {
+    fn discount_pause(&mut self, pause: Duration, now: Time) {
         self.last_contact = (self.last_contact + pause).min(now);
         for member in &mut self.members {
-            member.forgive(pause, now);
+            member.discount_pause(pause, now);
         }
     }
 
     /// Runs the failure detector on all members, and sorts them into this round's gossip targets.
-    fn judge(&mut self, now: Time, out: &mut MembershipOutbox) {
+    fn run_detector(&mut self, now: Time, out: &mut MembershipOutbox) {
         let is_isolated = self.is_isolated(now);
         self.responsive.clear();
         self.doubtful.clear();
         for member in &mut self.members {
-            let event = member.judge(now, is_isolated, &self.options);
+            let event = member.run_detector(now, is_isolated, &self.options);
             if let Some(MembershipEvent::Suspected { node, .. }) = event {
-                self.accused.push(node);
+                self.new_suspects.push(node);
             }
             out.events.extend(event);
 
-            // A dead member stays a target for probes, so that the sides of a healed partition meet
-            // again.
-            if !member.record.has_ended() {
-                let is_doubtful =
-                    member.is_silent(now, &self.options) || member.state() != MemberState::Up;
-                if is_doubtful {
-                    self.doubtful.push(member.node)
-                } else {
-                    self.responsive.push(member.node)
-                }
+            // A member that has left is no target. A dead one is, for probes, so that the sides of
+            // a healed partition meet again.
+            if member.record.has_ended() {
+                continue;
+            }
+            if member.is_silent(now, &self.options) || member.state() != MemberState::Up {
+                self.doubtful.push(member.node);
+            } else {
+                self.responsive.push(member.node);
             }
         }
     }

@@ -125,10 +125,14 @@ impl Operation {
     /// keys are ignored.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let served = answer.as_ref().ok().and_then(Reply::token);
-        let is_foreign = served.is_some_and(|token| token != self.key().token());
+        if let Ok(reply) = &answer
+            && let Some(token) = reply.token()
+            && token != self.key().token()
+        {
+            return;
+        }
+
         match self {
-            _ if is_foreign => {}
             Operation::Put(put) => put.on_reply(from, answer),
             Operation::Get(get) => get.on_reply(from, answer),
             Operation::Update(update) => update.on_reply(from, answer),
@@ -266,7 +270,7 @@ impl From<NoPlan> for Unavailable {
 
 /// Returns the replicas of `current`, followed by those that only `next` has.
 pub(crate) fn all_replicas(current: &Need, next: Option<&Need>) -> NodeList {
-    let mut nodes = NodeList::from_iter(current.replicas.as_slice().iter().copied());
+    let mut nodes: NodeList = current.replicas.as_slice().iter().copied().collect();
     if let Some(next) = next {
         nodes.extend(next.replicas.as_slice().iter().copied());
     }
@@ -287,8 +291,8 @@ pub(crate) fn believed_dead(
         let replicas = set.replicas.as_slice();
         dead.extend(replicas.iter().copied().filter(|node| !is_alive(*node)));
 
-        let alive = replicas.iter().filter(|node| !dead.contains(**node)).count();
-        if alive < usize::from(set.need) {
+        let alive_count = replicas.iter().filter(|node| !dead.contains(**node)).count();
+        if alive_count < usize::from(set.need) {
             return Err(Unavailable::TooFewAlive(*set));
         }
     }

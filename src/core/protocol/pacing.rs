@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 
 use crate::types::{Duration, NodeId, Time};
 
-/// Returns the pause that follows a reply with latency `took` from a busy replica.
-fn pause_after(took: Duration) -> Duration {
-    (took * PAUSE_FACTOR).min(MAX_PAUSE)
+/// Returns the pause that follows a reply with this `latency` from a busy replica.
+fn pause_after(latency: Duration) -> Duration {
+    (latency * PAUSE_FACTOR).min(MAX_PAUSE)
 }
 
 /// The pace of one node's hints to one replica.
@@ -30,12 +30,12 @@ pub(crate) struct HintPace {
     window: usize,
     resume_at: Time,
     /// The lowest latency seen, which is attributed to the network rather than to queueing.
-    fastest: Duration,
+    min_latency: Duration,
 }
 
 impl Default for HintPace {
     fn default() -> HintPace {
-        HintPace { window: 1, resume_at: Time(0), fastest: Duration::MAX }
+        HintPace { window: 1, resume_at: Time(0), min_latency: Duration::MAX }
     }
 }
 
@@ -51,15 +51,16 @@ impl HintPace {
     }
 
     /// Records the latency of a reply to a hint. The window grows to at most `max_window`.
-    pub(crate) fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
-        self.fastest = self.fastest.min(took);
+    pub(crate) fn on_answer(&mut self, now: Time, latency: Duration, max_window: usize) {
+        self.min_latency = self.min_latency.min(latency);
         // The threshold scales with latency, because a slow network has more jitter.
-        let has_queued = took - self.fastest > QUICK_ANSWER.max(self.fastest / JITTER_DIVISOR);
+        let threshold = QUICK_ANSWER.max(self.min_latency / JITTER_DIVISOR);
+        let has_queued = latency - self.min_latency > threshold;
         self.window = if has_queued { 1 } else { max_window.min(self.window + 1) };
 
-        // The pause ignores `fastest`, which includes queueing time if the hints began during an
-        // overload.
-        self.resume_at = if took > QUICK_ANSWER { now + pause_after(took) } else { now };
+        // The pause ignores `min_latency`, which includes queueing time if the hints began during
+        // an overload.
+        self.resume_at = if latency > QUICK_ANSWER { now + pause_after(latency) } else { now };
     }
 
     /// Records that a hint has timed out.
@@ -81,7 +82,7 @@ pub(crate) struct StreamPace {
 #[derive(Debug)]
 struct NodePace {
     /// The lowest latency seen during the change.
-    fastest: Duration,
+    min_latency: Duration,
     /// The time until which the node counts as busy.
     busy_until: Time,
     /// The time of its next request, if it is busy.
@@ -101,26 +102,27 @@ impl StreamPace {
     }
 
     /// Records the latency of one of the change's own requests.
-    pub(crate) fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
-        self.measure(node, took).resume_at = now + pause_after(took);
+    pub(crate) fn on_answer(&mut self, now: Time, node: NodeId, latency: Duration) {
+        self.measure(node, latency).resume_at = now + pause_after(latency);
     }
 
     /// Records the latency of a client request.
-    pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
-        let pace = self.measure(node, took);
+    pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, latency: Duration) {
+        let pace = self.measure(node, latency);
         // The threshold scales with latency, because a slow network has more jitter.
-        if took - pace.fastest > MAX_CLIENT_DELAY.max(pace.fastest) {
+        if latency - pace.min_latency > MAX_CLIENT_DELAY.max(pace.min_latency) {
             pace.busy_until = now + BUSY_FOR;
         }
     }
 
-    fn measure(&mut self, node: NodeId, took: Duration) -> &mut NodePace {
+    /// Updates the minimum latency of `node`, and returns its pace.
+    fn measure(&mut self, node: NodeId, latency: Duration) -> &mut NodePace {
         let pace = self.nodes.entry(node).or_insert(NodePace {
-            fastest: took,
+            min_latency: latency,
             busy_until: Time(0),
             resume_at: Time(0),
         });
-        pace.fastest = pace.fastest.min(took);
+        pace.min_latency = pace.min_latency.min(latency);
         pace
     }
 }

@@ -56,16 +56,16 @@ struct ReplicaLoad {
     tokens: f64,
     last_sent: Time,
     /// The send time and the reply time of the newest answered request.
-    answered: Option<(Time, Time)>,
+    last_reply: Option<(Time, Time)>,
     /// The lowest latency seen.
-    fastest: Duration,
+    min_latency: Duration,
 }
 
 /// The requests that one operation has sent.
 #[derive(Debug)]
 pub(crate) struct SentRequests {
     /// The replicas contacted in this attempt.
-    asked: NodeList,
+    contacted: NodeList,
     /// The send time of the last request that was not a resend or a hedge.
     asked_at: Time,
     /// The last extra request to each replica since then.
@@ -86,41 +86,34 @@ impl ResendBudget {
         request: &Request,
         is_extra: bool,
     ) -> bool {
-        let unknown = ReplicaLoad {
-            tokens: MAX_TOKENS,
-            last_sent: Time(0),
-            answered: None,
-            fastest: Duration::MAX,
-        };
-        let replaces_silent =
-            is_extra && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
-        let replica = self.replicas.entry(to).or_insert(unknown);
+        let was_contacted = sent.contacted.contains(to);
+        let replaces_silent = is_extra && !was_contacted && self.has_silent(now, sent.contacted);
+        let replica = self.replicas.entry(to).or_insert(ReplicaLoad::UNKNOWN);
 
         // The first copy of a client's write is never an extra request, even to a replica that was
         // initially believed dead.
-        let is_client_write =
-            matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
-        if is_extra && (sent.asked.contains(to) || !is_client_write) {
+        let is_first_client_write = !was_contacted
+            && matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
+        if is_extra && !is_first_client_write {
             let waited = now.since(sent.last_to(to));
             if replica.is_early(now, waited) && !replaces_silent {
                 return false;
             }
-            if !replica.is_free(now, waited, sent) {
-                if replica.tokens < 1.0 || !replica.is_worth_a_token(now, waited) {
-                    return false;
-                }
-                replica.tokens -= 1.0;
+            if !replica.is_free(now, waited, sent) && !replica.try_spend_token(now, waited) {
+                return false;
             }
             sent.extra.retain(|(node, _)| *node != to);
             sent.extra.push((to, now));
         } else {
+            // A first request earns a fraction of a token.
             replica.tokens = MAX_TOKENS.min(replica.tokens + TOKENS_PER_REQUEST);
             if !is_extra {
                 sent.asked_at = now;
                 sent.extra.clear();
             }
         }
-        sent.asked.push(to);
+
+        sent.contacted.push(to);
         replica.last_sent = now;
         true
     }
@@ -128,7 +121,7 @@ impl ResendBudget {
     /// Returns true if one of `replicas` has not answered within [`RECENT`].
     fn has_silent(&self, now: Time, replicas: NodeList) -> bool {
         let is_silent = |node| {
-            self.replicas.get(node).is_none_or(|replica| replica.recent_answer(now).is_none())
+            self.replicas.get(node).is_none_or(|replica| replica.recent_latency(now).is_none())
         };
         replicas.as_slice().iter().any(is_silent)
     }
@@ -138,45 +131,63 @@ impl ResendBudget {
     pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         // A reordered reply says nothing about the replica's current queue.
         if let Some(replica) = self.replicas.get_mut(&from)
-            && replica.answered.is_none_or(|(newest, _)| newest < sent)
+            && replica.last_reply.is_none_or(|(newest, _)| newest < sent)
         {
-            replica.answered = Some((sent, now));
-            replica.fastest = replica.fastest.min(now.since(sent));
+            replica.last_reply = Some((sent, now));
+            replica.min_latency = replica.min_latency.min(now.since(sent));
         }
     }
 }
 
 impl ReplicaLoad {
+    /// A replica that has not been sent anything yet.
+    const UNKNOWN: ReplicaLoad = ReplicaLoad {
+        tokens: MAX_TOKENS,
+        last_sent: Time(0),
+        last_reply: None,
+        min_latency: Duration::MAX,
+    };
+
     /// Returns true if an extra request needs no token. `waited` is the time since the operation's
     /// last request.
     fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
-        let Some(took) = self.recent_answer(now) else {
+        let Some(latency) = self.recent_latency(now) else {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
-        let is_idle = waited / IDLE_FACTOR >= took - self.fastest;
+        let is_idle = waited / IDLE_FACTOR >= latency - self.min_latency;
 
         // Under overload this is rare: an operation waits so long only if the replies take longer
         // than the time left.
-        let left = operation.deadline.since(now);
-        let is_last_chance = left <= now.since(operation.started) && took <= waited && took < left;
+        let time_left = operation.deadline.since(now);
+        let is_last_chance =
+            time_left <= now.since(operation.started) && latency <= waited && latency < time_left;
         is_idle || is_last_chance
     }
 
     /// Returns true if the replica is responsive, and `waited` is still below its minimum latency.
     fn is_early(&self, now: Time, waited: Duration) -> bool {
-        waited < self.fastest && self.recent_answer(now).is_some()
+        waited < self.min_latency && self.recent_latency(now).is_some()
     }
 
-    /// Returns false if an extra request would wait in the queue for much of the time that the
-    /// operation has `waited`.
-    fn is_worth_a_token(&self, now: Time, waited: Duration) -> bool {
-        self.recent_answer(now).is_none_or(|took| waited / TOKEN_FACTOR >= took - self.fastest)
+    /// Spends a token on an extra request. Returns false if there is none, or if the request would
+    /// wait in the queue for much of the time that the operation has `waited`.
+    fn try_spend_token(&mut self, now: Time, waited: Duration) -> bool {
+        if self.tokens < 1.0 {
+            return false;
+        }
+        if let Some(latency) = self.recent_latency(now)
+            && waited / TOKEN_FACTOR < latency - self.min_latency
+        {
+            return false;
+        }
+        self.tokens -= 1.0;
+        true
     }
 
     /// Returns the latency of the newest reply, if it arrived within [`RECENT`].
-    fn recent_answer(&self, now: Time) -> Option<Duration> {
-        let (sent, at) = self.answered?;
-        if now.since(at) < RECENT { Some(at.since(sent)) } else { None }
+    fn recent_latency(&self, now: Time) -> Option<Duration> {
+        let (sent_at, replied_at) = self.last_reply?;
+        if now.since(replied_at) < RECENT { Some(replied_at.since(sent_at)) } else { None }
     }
 }
 
@@ -184,7 +195,7 @@ impl SentRequests {
     /// Returns the state of an operation that begins `now`.
     pub fn new(now: Time, deadline: Time) -> SentRequests {
         SentRequests {
-            asked: NodeList::NONE,
+            contacted: NodeList::NONE,
             asked_at: now,
             extra: Vec::new(),
             started: now,
@@ -194,7 +205,7 @@ impl SentRequests {
 
     /// Starts a new attempt, forgetting which replicas were contacted.
     pub(crate) fn next_attempt(&mut self) {
-        self.asked = NodeList::NONE;
+        self.contacted = NodeList::NONE;
     }
 
     /// Returns when to retry a withheld hedge. The interval grows with the wait, so an operation
@@ -203,6 +214,7 @@ impl SentRequests {
         now + (now.since(self.asked_at) / NEXT_TRY_DIVISOR).max(Duration::MILLISECOND)
     }
 
+    /// Returns when the operation began to wait for `replica`.
     fn last_to(&self, replica: NodeId) -> Time {
         match self.extra.iter().find(|(node, _)| *node == replica) {
             Some((_, sent_at)) => *sent_at,

@@ -181,14 +181,14 @@ impl RingChange {
                 record.change = Some((Stage::Fencing, members));
             }
             Change::Remove(leaver) => {
-                let mut staying = topology.record().members.clone();
-                staying.retain(|member| member.id != leaver);
-                record.change = Some((Stage::Fencing, staying));
+                let mut members = topology.record().members.clone();
+                members.retain(|member| member.id != leaver);
+                record.change = Some((Stage::Fencing, members));
             }
             Change::ForceRemove(dead) => {
-                let mut staying = topology.record().members.clone();
-                staying.retain(|member| !dead.contains(&member.id));
-                record.change = Some((Stage::Fencing, staying));
+                let mut members = topology.record().members.clone();
+                members.retain(|member| !dead.contains(&member.id));
+                record.change = Some((Stage::Fencing, members));
                 record.dead = dead.into_iter().collect();
             }
             Change::Clear(before) => {
@@ -229,13 +229,13 @@ impl RingChange {
     /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time
     /// may be in progress.
     pub(crate) fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
-        Repair::new(quiet, false).start(topology, now)
+        Repair::new(quiet).start(topology, now)
     }
 
     /// Raises the floors of all ranges to `quiet` without a comparison. All owners must hold every
     /// earlier write.
     pub fn collect_garbage(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
-        Repair::new(quiet, true).start(topology, now)
+        Repair::without_comparison(quiet).start(topology, now)
     }
 
     /// Sets how much is compared and streamed at once.
@@ -317,32 +317,45 @@ impl RingChange {
             self.on_silence(from);
             return;
         }
-        let Some(sent) = run.inflight.remove(&id) else { return };
+
+        let Some(mut sent) = run.inflight.remove(&id) else { return };
         run.pace.on_answer(run.now, from, run.now.since(sent.first_sent));
         let Ok(reply) = answer else {
             // The node is behind, and needs the topology first.
-            run.send_again(sent, true);
+            sent.is_behind = true;
+            run.send_again(sent);
             return;
         };
         run.on_progress(from);
 
-        match (reply, sent.stream, &mut self.machine) {
-            // This answers the fence that was sent in place of the request. The request itself is
-            // still to be served.
-            (reply, ..) if sent.is_behind => {
-                run.on_fenced(from, reply);
-                run.send_again(sent, false);
-            }
-            // A skipped node is back and has missed its streams, so repeat the stage.
-            (Reply::Fenced { .. }, ..) if rebalance::is_handing_over(run) => run.fence_all(),
-            (reply, Some(stream), _) => run.on_stream_reply(stream, &sent.request, reply),
-            (Reply::Digests { digests, .. }, _, ChangeMachine::Rebalance(rebalance)) => {
+        // The reply is to the fence that was sent in place of the request. The request itself is
+        // still to be served.
+        if sent.is_behind {
+            run.on_fenced(from, reply);
+            sent.is_behind = false;
+            run.send_again(sent);
+            return;
+        }
+
+        // A skipped node is back and has missed its streams, so repeat the stage.
+        if matches!(reply, Reply::Fenced { .. }) && rebalance::is_handing_over(run) {
+            run.fence_all();
+            return;
+        }
+
+        if let Some(stream) = sent.stream {
+            run.on_stream_reply(stream, &sent.request, reply);
+            return;
+        }
+
+        match (reply, &mut self.machine) {
+            (Reply::Digests { digests, .. }, ChangeMachine::Rebalance(rebalance)) => {
                 rebalance.on_digests(run, from, &sent.request, digests);
             }
-            (Reply::Digests { digests, now }, _, ChangeMachine::Repair(repair)) => {
+            (Reply::Digests { digests, now }, ChangeMachine::Repair(repair)) => {
                 repair.on_digests(from, &sent.request, digests, now);
             }
-            (reply, ..) => run.on_fenced(from, reply),
+            (reply, _) => run.on_fenced(from, reply),
         }
     }
 
@@ -358,8 +371,8 @@ impl RingChange {
     }
 
     /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or
-    /// aborts. Returns the nodes that have timed out. That takes [`DEAD_NODE_TIMEOUT`] unless the
-    /// driver believes that a node `is_up`.
+    /// aborts. Returns the nodes that have timed out: after [`SILENCE_TIMEOUT`] if the driver
+    /// believes that a node `is_up`, otherwise after [`DEAD_NODE_TIMEOUT`].
     pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let timed_out = self.run.on_time(now, is_up);
         for &node in &timed_out {
@@ -418,28 +431,35 @@ impl RingChange {
     /// Returns the progress, from 0 to 100. Streams take most of the time, so they take most of the
     /// scale.
     pub fn percent(&self) -> u8 {
+        let phase = &self.run.phase;
+        if matches!(phase, ChangePhase::Over(_)) {
+            return 100;
+        }
+
         // Each stage has a fixed share. Only streaming, which takes longest, advances within it.
         let streamed = |from: usize, to: usize| {
             from + (to - from) * self.run.finished / self.run.streams.len().max(1)
         };
-        let percent = match (self.stage(), &self.run.phase) {
-            (_, ChangePhase::Over(_)) => 100,
-            (Some(Stage::Fencing), _) => 5,
-            (Some(Stage::Copying), ChangePhase::Stream | ChangePhase::Sync) => streamed(10, 70),
-            (Some(Stage::Copying), _) => 10,
-            (Some(Stage::ReadBoth), _) => 75,
-            (
-                Some(Stage::Retiring),
-                ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish,
-            ) => streamed(80, 95),
-            (Some(Stage::Retiring), _) => 80,
-            (None, ChangePhase::Fence | ChangePhase::Digest | ChangePhase::Promise)
-                if self.is_repair() =>
-            {
-                10
-            }
-            (None, ChangePhase::Stream) => streamed(10, 90),
-            (None, _) => 95,
+        let percent = match self.stage() {
+            Some(Stage::Fencing) => 5,
+            Some(Stage::Copying) => match phase {
+                ChangePhase::Stream | ChangePhase::Sync => streamed(10, 70),
+                _ => 10,
+            },
+            Some(Stage::ReadBoth) => 75,
+            Some(Stage::Retiring) => match phase {
+                ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish => streamed(80, 95),
+                _ => 80,
+            },
+            None => match phase {
+                ChangePhase::Fence | ChangePhase::Digest | ChangePhase::Promise
+                    if self.is_repair() =>
+                {
+                    10
+                }
+                ChangePhase::Stream => streamed(10, 90),
+                _ => 95,
+            },
         };
         u8::try_from(percent).unwrap_or(100)
     }

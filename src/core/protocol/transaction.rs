@@ -132,20 +132,16 @@ impl Procedure<Conclusion> {
     /// Decides and cleans up a transaction on `keys` whose commit was indeterminate.
     fn settle(id: TransactionId, keys: Vec<Key>, window: usize) -> Self {
         Procedure::new(|context| async move {
-            conclusion(
-                Coordinator::in_background(context, Duration::ZERO, window).finish(id, keys).await,
-            )
+            let coordinator = Coordinator::in_background(context, Duration::ZERO, window);
+            conclusion(coordinator.finish(id, keys).await)
         })
     }
 
     /// Cleans up after a transaction whose `record` is final.
     fn clean_up(id: TransactionId, record: Record, window: usize) -> Self {
         Procedure::new(|context| async move {
-            conclusion(
-                Coordinator::in_background(context, Duration::ZERO, window)
-                    .clean_up(id, &record, &record.keys)
-                    .await,
-            )
+            let coordinator = Coordinator::in_background(context, Duration::ZERO, window);
+            conclusion(coordinator.clean_up(id, &record, &record.keys).await)
         })
     }
 }
@@ -159,9 +155,8 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed, aborting it if it is still pending.
     pub(crate) fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
-            let record = Coordinator::new(context, Duration::ZERO)
-                .decide(transaction, Duration::ZERO)
-                .await?;
+            let coordinator = Coordinator::new(context, Duration::ZERO);
+            let record = coordinator.decide(transaction, Duration::ZERO).await?;
             Ok(record.is_committed)
         })
     }
@@ -178,7 +173,17 @@ struct Coordinator {
 
 /// The state of a key that validation compares: its id, and whether it has a value. A missing key's
 /// id is its floor, so that a write is noticed even if it was deleted and purged since.
-type KeyState = (Version, bool);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct KeyState {
+    id: Version,
+    has_value: bool,
+}
+
+impl KeyState {
+    fn new(entry: &Entry, now: Time) -> KeyState {
+        KeyState { id: entry.id(), has_value: entry.visible(now).is_some() }
+    }
+}
 
 impl Coordinator {
     fn new(context: Context, max_wait: Duration) -> Coordinator {
@@ -203,16 +208,16 @@ impl Coordinator {
     }
 
     async fn attempt(&self, id: TransactionId, transaction: &Transaction) -> Conclusion {
-        let (seen, values) = self.read(transaction).await?;
+        let (read_states, values) = self.read(transaction).await?;
         let is_on_one_key = transaction.keys().len() == 1;
         match transaction.writes.first_key_value() {
             // A single read is linearizable on its own, so it needs no validation.
             None if is_on_one_key => {}
-            None => self.validate(None, &seen, &[]).await?,
+            None => self.validate(None, &read_states, &[]).await?,
             Some((key, write)) if is_on_one_key => {
-                self.write_one(key, write, seen.get(key)).await?
+                self.write_one(key, write, read_states.get(key)).await?
             }
-            Some(_) => self.write_all(id, transaction, &seen).await?,
+            Some(_) => self.write_all(id, transaction, &read_states).await?,
         }
         Ok(values)
     }
@@ -227,45 +232,52 @@ impl Coordinator {
             transaction.reads.iter().map(|key| (key, None)).collect();
         let keys: BTreeSet<Key> =
             transaction.conditions.keys().chain(&transaction.reads).cloned().collect();
-        let mut seen = BTreeMap::new();
+        let mut read_states = BTreeMap::new();
         let mut size = 0;
 
-        let note = |key: &Key, entry: &Entry, now: Time| {
+        // Check each entry as it arrives, so that a failed condition or an oversized result ends
+        // the read early.
+        let on_entry = |key: &Key, entry: &Entry, now: Time| {
             let found = entry.visible(now).map(|value| (value.clone(), entry.id()));
             if let Some(condition) = transaction.conditions.get(key)
                 && !condition.holds(found.as_ref())
             {
                 return Err(TransactionError::Condition { key: key.clone(), found });
             }
-            seen.insert(key.clone(), (entry.id(), found.is_some()));
-            if let Some(wanted) = values.get_mut(key) {
-                size += found.as_ref().map_or(0, |(value, _)| value.len());
-                *wanted = found;
+            read_states
+                .insert(key.clone(), KeyState { id: entry.id(), has_value: found.is_some() });
+
+            // A key that only has a condition returns no value.
+            if let Some(slot) = values.get_mut(key) {
+                if let Some((value, _)) = &found {
+                    size += value.len();
+                }
+                *slot = found;
             }
             check_read_size(size)
         };
         let keys: Vec<Key> = keys.into_iter().collect();
-        self.each_key(Phase::Read, &keys, None, |_| KeyStep::Get, note).await?;
+        self.each_key(Phase::Read, &keys, None, |_| KeyStep::Get, on_entry).await?;
 
-        let values: Vec<Found> =
-            transaction.reads.iter().map(|key| values.get(key).cloned().flatten()).collect();
-        // A key may be named many times.
+        // Return the values in the order of the reads. A key may be named many times, so check the
+        // size again.
+        let values: Vec<Found> = transaction.reads.iter().map(|key| values[key].clone()).collect();
         check_read_size(values.iter().flatten().map(|(value, _)| value.len()).sum())?;
-        Ok((seen, values))
+        Ok((read_states, values))
     }
 
-    /// Writes a transaction's only key, provided that its state still matches `seen`.
+    /// Writes a transaction's only key, provided that its state still matches `read_state`.
     async fn write_one(
         &self,
         key: &Key,
         write: &KeyWrite,
-        seen: Option<&KeyState>,
+        read_state: Option<&KeyState>,
     ) -> Result<(), TransactionError> {
         let value = write.value.clone();
         let expires = write.expires(self.context.clocks().now);
-        let step = match seen {
+        let step = match read_state {
             None => KeyStep::Put { value, expires },
-            Some(&(id, has_value)) => {
+            Some(&KeyState { id, has_value }) => {
                 let condition = if has_value { Condition::Version(id) } else { Condition::Absent };
                 KeyStep::Change { change: KeyChange::Write { value, condition }, expires }
             }
@@ -278,24 +290,27 @@ impl Coordinator {
         &self,
         id: TransactionId,
         transaction: &Transaction,
-        seen: &BTreeMap<Key, KeyState>,
+        read_states: &BTreeMap<Key, KeyState>,
     ) -> Result<(), TransactionError> {
         let record_key = Key::record(id);
         let keys = transaction.writes.keys().cloned().collect();
-        let read_windows = u16::try_from(seen.len() / self.window).unwrap_or(u16::MAX);
+        let read_windows = u16::try_from(read_states.len() / self.window).unwrap_or(u16::MAX);
         let mut record = Record { is_committed: false, keys, read_windows };
         // The record comes first: a request that finds none removes the intent.
         let create = KeyStep::Put { value: Some(record.encode()), expires: None };
         self.context.run_one(Phase::CreateRecord, &record_key, create).await?;
 
+        // Steps 3 to 5 stop at the first error, but the clean-up below must still run.
         let mut result = self.place_intents(id, transaction, &record.keys).await;
         if result.is_ok() {
-            result = self.validate(Some(id), seen, &record.keys).await;
+            result = self.validate(Some(id), read_states, &record.keys).await;
         }
         if result.is_ok() {
             // The condition fails if another request has aborted the transaction.
             result = self.take_effect(&record_key, record.commit()).await;
         }
+
+        // Only the record can tell whether an indeterminate commit has taken effect.
         if let Err(TransactionError::Indeterminate(_)) = result {
             self.context.defer(Procedure::settle(id, record.keys, self.window)).await;
             return result;
@@ -314,7 +329,7 @@ impl Coordinator {
         &self,
         id: TransactionId,
         transaction: &Transaction,
-        written: &[Key],
+        written_keys: &[Key],
     ) -> Result<(), TransactionError> {
         let now = self.context.clocks().now;
         let place = |key: &Key| {
@@ -323,27 +338,27 @@ impl Coordinator {
                 Intent { transaction: id, value: write.value.clone(), expires: write.expires(now) };
             KeyStep::Intent(IntentChange::Place(intent))
         };
-        self.each_key(Phase::PlaceIntents, written, Some(id), place, |_, _, _| Ok(())).await
+        self.each_key(Phase::PlaceIntents, written_keys, Some(id), place, |_, _, _| Ok(())).await
     }
 
-    /// Step 4: checks that the `seen` keys are unchanged, and that the sorted `written` keys still
-    /// have their intents.
+    /// Step 4: checks that the keys in `read_states` are unchanged, and that the sorted
+    /// `written_keys` still have their intents.
     async fn validate(
         &self,
-        own: Option<TransactionId>,
-        seen: &BTreeMap<Key, KeyState>,
-        written: &[Key],
+        own_id: Option<TransactionId>,
+        read_states: &BTreeMap<Key, KeyState>,
+        written_keys: &[Key],
     ) -> Result<(), TransactionError> {
-        let keys: BTreeSet<Key> = seen.keys().chain(written).cloned().collect();
+        let keys: BTreeSet<Key> = read_states.keys().chain(written_keys).cloned().collect();
         let check = |key: &Key, entry: &Entry, now: Time| {
-            let has_changed = seen
-                .get(key)
-                .is_some_and(|state| *state != (entry.id(), entry.visible(now).is_some()));
-            let has_lost_intent = entry.intent().is_none() && written.binary_search(key).is_ok();
+            let has_changed =
+                read_states.get(key).is_some_and(|state| *state != KeyState::new(entry, now));
+            let has_lost_intent =
+                entry.intent().is_none() && written_keys.binary_search(key).is_ok();
             if has_changed || has_lost_intent { Err(TransactionError::Conflict) } else { Ok(()) }
         };
         let keys: Vec<Key> = keys.into_iter().collect();
-        self.each_key(Phase::Validate, &keys, own, |_| KeyStep::Get, check).await
+        self.each_key(Phase::Validate, &keys, own_id, |_| KeyStep::Get, check).await
     }
 
     /// Step 5: runs the one write by which a transaction takes effect.
@@ -366,15 +381,15 @@ impl Coordinator {
         record: &Record,
         keys: &[Key],
     ) -> Result<(), Box<StepFailure>> {
-        let resolved = self.resolve(id, record.is_committed, keys).await;
+        let result = self.resolve(id, record.is_committed, keys).await;
         // An intent without a record counts as aborted, so a committed record must outlast all its
         // intents.
-        if resolved.is_ok() || !record.is_committed {
+        if result.is_ok() || !record.is_committed {
             // Delete the record even if it is already gone, for the replicas that missed the
             // deletion.
             self.context.run_one(Phase::DeleteRecord, &Key::record(id), record.delete()).await?;
         }
-        resolved
+        result
     }
 
     /// Resolves as many of the intents on `keys` as it can.
@@ -391,6 +406,7 @@ impl Coordinator {
         result
     }
 
+    /// Resolves the intents on `keys` all at once, and retries the keys that were contended.
     async fn resolve_window(
         &self,
         id: TransactionId,
@@ -399,29 +415,32 @@ impl Coordinator {
     ) -> Result<(), Box<StepFailure>> {
         let step = KeyStep::Intent(IntentChange::Resolve { transaction: id, is_committed });
         let phase = if is_committed { Phase::ApplyIntents } else { Phase::RemoveIntents };
-        let mut defeats = 0;
+        let mut retries = 0;
         while !keys.is_empty() {
             let started = self.context.clocks().now;
             let steps = keys.drain(..).map(|key| (key, step.clone())).collect();
-            let mut contended = Vec::new();
-            for failure in self.context.run(phase, steps).await.into_iter().filter_map(Result::err)
-            {
-                if !failure.is_contended() || defeats == MAX_DEFEATS {
+            let results = self.context.run(phase, steps).await;
+
+            // Only contention is worth a retry.
+            let mut contended_keys = Vec::new();
+            for result in results {
+                let Err(failure) = result else { continue };
+                if !failure.is_contended() || retries == MAX_CONTENDED_RETRIES {
                     return Err(failure);
                 }
-                contended.push(failure.key);
+                contended_keys.push(failure.key);
             }
-            if contended.is_empty() {
+            if contended_keys.is_empty() {
                 break;
             }
 
-            self.give_way(started, defeats).await;
-            defeats += 1;
+            self.back_off(started, retries).await;
+            retries += 1;
+
             // The competitor may have resolved them. A get checks that without taking a ballot.
-            let gets = contended.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
-            for (key, result) in
-                contended.into_iter().zip(self.context.run(Phase::Read, gets).await)
-            {
+            let gets = contended_keys.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
+            let results = self.context.run(Phase::Read, gets).await;
+            for (key, result) in contended_keys.into_iter().zip(results) {
                 if result?.entry.intent().is_some_and(|intent| intent.transaction == id) {
                     keys.push(key);
                 }
@@ -431,51 +450,52 @@ impl Coordinator {
     }
 
     /// Backs off after a contended step. The limit is the step's duration, doubled for each of the
-    /// earlier `defeats`.
-    async fn give_way(&self, started: Time, defeats: u32) {
+    /// earlier `retries`.
+    async fn back_off(&self, started: Time, retries: u32) {
         let Clocks { now, version } = self.context.clocks();
-        let limit = (now.since(started).max(FIRST_PAUSE) * (1 << defeats)).min(MAX_RIVAL_PAUSE);
+        let limit = (now.since(started).max(FIRST_PAUSE) * (1 << retries)).min(MAX_CONTENDED_PAUSE);
         // No other node has this version, so its hash is as good as a random number.
         let random = xxh3_64(version.to_string().as_bytes());
         self.context.pause(Duration::from_micros(1 + random % limit.as_micros())).await;
     }
 
     /// Runs `step` on each key, and passes the entry and the time to `visit`. If the entry has an
-    /// intent of a transaction other than `own`, resolves the intent and repeats the step.
+    /// intent of a transaction other than `own_id`, resolves the intent and repeats the step.
     async fn each_key(
         &self,
         phase: Phase,
         keys: &[Key],
-        own: Option<TransactionId>,
+        own_id: Option<TransactionId>,
         step: impl Fn(&Key) -> KeyStep,
         mut visit: impl FnMut(&Key, &Entry, Time) -> Result<(), TransactionError>,
     ) -> Result<(), TransactionError> {
         for window in keys.chunks(self.window) {
-            let mut open = window.to_vec();
-            while !open.is_empty() {
-                let steps = open.iter().map(|key| (key.clone(), step(key))).collect();
+            let mut remaining_keys = window.to_vec();
+            while !remaining_keys.is_empty() {
+                let steps = remaining_keys.iter().map(|key| (key.clone(), step(key))).collect();
                 let results = self.context.run(phase, steps).await;
                 let now = self.context.clocks().now;
 
-                let mut blocked: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
-                for (key, result) in open.drain(..).zip(results) {
+                // Visit the keys that are free, and group the others by the blocking transaction.
+                let mut blocked_keys: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
+                for (key, result) in remaining_keys.drain(..).zip(results) {
                     let entry = result?.entry;
-                    match entry.intent().map(|intent| intent.transaction) {
-                        Some(other) if Some(other) != own => {
-                            blocked.entry(other).or_default().push(key)
+                    match entry.intent() {
+                        Some(intent) if Some(intent.transaction) != own_id => {
+                            blocked_keys.entry(intent.transaction).or_default().push(key)
                         }
                         _ => visit(&key, &entry, now)?,
                     }
                 }
-                for (other, keys) in blocked {
+
+                for (transaction, keys) in blocked_keys {
                     // Wound-wait: only the younger transaction waits, so two can never wait for
                     // each other.
-                    let is_older = own.is_some_and(|own| own < other);
+                    let is_older = own_id.is_some_and(|id| id < transaction);
                     let max_wait = if is_older { Duration::ZERO } else { self.max_wait };
-                    self.context
-                        .unblock(Blocker { transaction: other, keys: keys.clone(), max_wait })
-                        .await?;
-                    open.extend(keys);
+                    let blocker = Blocker { transaction, keys: keys.clone(), max_wait };
+                    self.context.unblock(blocker).await?;
+                    remaining_keys.extend(keys);
                 }
             }
         }
@@ -491,10 +511,14 @@ impl Coordinator {
         conclusion(result)
     }
 
-    /// Decides a transaction, and cleans up after it. `known` are keys that have its intent.
-    async fn finish(&self, id: TransactionId, known: Vec<Key>) -> Result<(), Box<StepFailure>> {
+    /// Decides a transaction, and cleans up after it. `known_keys` have its intent.
+    async fn finish(
+        &self,
+        id: TransactionId,
+        known_keys: Vec<Key>,
+    ) -> Result<(), Box<StepFailure>> {
         let record = self.decide(id, self.max_wait).await?;
-        let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known).collect();
+        let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known_keys).collect();
         let keys: Vec<Key> = keys.into_iter().collect();
         self.clean_up(id, &record, &keys).await
     }
@@ -511,9 +535,11 @@ impl Coordinator {
         // waits.
         let mut age = self.context.clocks().now.since(id.version.time);
         let mut pause = FIRST_PAUSE;
-        let (mut reads, mut read_time) = (0, Duration::ZERO);
-        let mut defeats = 0;
+        let mut reads = 0;
+        let mut read_time = Duration::ZERO;
+        let mut retries = 0;
         loop {
+            // A record that is missing or committed is final.
             let started = self.context.clocks().now;
             let entry = self.context.run_one(Phase::ReadRecord, &key, KeyStep::Get).await?.entry;
             let Some(record) = entry.value.as_deref().and_then(Record::decode) else {
@@ -523,29 +549,31 @@ impl Coordinator {
                 return Ok(record);
             }
 
+            // The transaction is pending. Keep polling until its timeout, which grows with the
+            // mean latency of these reads.
             let now = self.context.clocks().now;
             reads += 1;
             read_time += now.since(started);
             age += now.since(started);
-            let left = pending_timeout(max_wait, read_time / reads, &record) - age;
-            if left > Duration::ZERO {
-                self.context.pause(pause.min(left)).await;
-                age += pause.min(left);
+            let time_left = pending_timeout(max_wait, read_time / reads, &record) - age;
+            if time_left > Duration::ZERO {
+                self.context.pause(pause.min(time_left)).await;
+                age += pause.min(time_left);
                 pause = (pause + pause).min(MAX_PAUSE);
                 continue;
             }
 
-            // The condition fails if the transaction has just committed. The next read shows the
-            // outcome either way.
+            // Abort it. The condition fails if the transaction has just committed, and the next
+            // read shows the outcome either way.
             match self.context.run_one(Phase::Abort, &key, record.delete()).await {
                 Ok(StepSuccess { has_written: true, .. }) => return Ok(record),
                 Ok(_) => {}
-                Err(failure) if !failure.is_contended() || defeats == MAX_DEFEATS => {
+                Err(failure) if !failure.is_contended() || retries == MAX_CONTENDED_RETRIES => {
                     return Err(failure);
                 }
                 Err(_) => {
-                    self.give_way(now, defeats).await;
-                    defeats += 1;
+                    self.back_off(now, retries).await;
+                    retries += 1;
                 }
             }
         }
@@ -590,9 +618,9 @@ const PENDING_ROUND_TRIPS: u64 = 10;
 /// Each additional window takes three round trips for written keys, and two for read keys.
 const ROUND_TRIPS_PER_WINDOW: u64 = 4;
 /// The retry limit for a contended clean-up step. The next request or sweep starts over.
-const MAX_DEFEATS: u32 = 6;
+const MAX_CONTENDED_RETRIES: u32 = 6;
 /// The maximum backoff after a contended step: half the sweep interval.
-const MAX_RIVAL_PAUSE: Duration = Duration::from_secs(5);
+const MAX_CONTENDED_PAUSE: Duration = Duration::from_secs(5);
 /// The first wait for another transaction: about the time of one of its steps.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// The maximum interval for polling a pending record.

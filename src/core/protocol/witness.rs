@@ -48,16 +48,17 @@ impl Witness {
     /// Returns `true` if an earlier run of `node` had synced past the position at which `run`
     /// started.
     pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &WalClaim) -> bool {
-        self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
+        let Some((last_run, highest_mark)) = self.0.get(&node) else { return false };
+        *last_run != run && claim.first < *highest_mark
     }
 
     /// Remembers that the WAL of `node` has reached `mark` in `run`.
     pub fn observe(&mut self, node: NodeId, run: RunId, mark: WalMark) {
-        let (seen_in, seen) = self.0.entry(node).or_insert((run, mark));
+        let (last_run, highest_mark) = self.0.entry(node).or_insert((run, mark));
         // A lower mark comes from a delayed message.
-        if mark >= *seen {
-            *seen_in = run;
-            *seen = mark;
+        if mark >= *highest_mark {
+            *last_run = run;
+            *highest_mark = mark;
         }
     }
 
@@ -66,31 +67,34 @@ impl Witness {
         self.0.get(&node).map(|(_, mark)| *mark)
     }
 
-    /// Keeps only the nodes for which `kept` returns true.
-    pub fn retain(&mut self, kept: impl Fn(NodeId) -> bool) {
-        self.0.retain(|node, _| kept(*node));
+    /// Keeps only the nodes for which `keep` returns true.
+    pub fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.0.retain(|node, _| keep(*node));
     }
 
     /// Serializes the marks: one line per node, with its id, run, epoch and sequence number.
     pub fn to_text(&self) -> String {
-        let line = |(node, (run, mark)): (&NodeId, &(RunId, WalMark))| {
-            format!("{} {} {} {}\n", node.0, run.0, mark.epoch.0, mark.sequence)
-        };
-        self.0.iter().map(line).collect()
+        let mut text = String::new();
+        for (node, (run, mark)) in &self.0 {
+            text += &format!("{} {} {} {}\n", node.0, run.0, mark.epoch.0, mark.sequence);
+        }
+        text
     }
 
     /// Parses the saved form. An invalid line is skipped.
     pub fn from_text(text: &str) -> Witness {
-        let parse = |line: &str| {
-            let numbers: Vec<u64> =
-                line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
-            let [node, run, epoch, sequence] = numbers[..] else { return None };
-            let node = NodeId(node.try_into().ok()?);
-            let mark = WalMark { epoch: Epoch(epoch), sequence };
-            Some((node, (RunId(run), mark)))
-        };
-        Witness(text.lines().filter_map(parse).collect())
+        Witness(text.lines().filter_map(parse_line).collect())
     }
+}
+
+/// Parses one line of [`Witness::to_text`].
+fn parse_line(line: &str) -> Option<(NodeId, (RunId, WalMark))> {
+    let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+    let [node, run, epoch, sequence] = numbers[..] else { return None };
+
+    let node = NodeId(node.try_into().ok()?);
+    let mark = WalMark { epoch: Epoch(epoch), sequence };
+    Some((node, (RunId(run), mark)))
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ impl NaiveRing {
         let mut claims = Vec::new();
         for member in members {
             for vnode in 0..member.vnodes {
-                let name = [member.label.as_bytes(), &[0], &vnode.to_le_bytes()].concat();
-                claims.push((xxh3_64(&name), member));
+                let bytes = [member.label.as_bytes(), &[0], &vnode.to_le_bytes()].concat();
+                claims.push((xxh3_64(&bytes), member));
             }
         }
         NaiveRing::place(&claims, replicas)
@@ -34,9 +34,9 @@ impl NaiveRing {
 
     /// Places the given tokens. If two members claim the same token, the smaller label gets it.
     pub(super) fn place(claims: &[(u64, &Member)], replicas: u8) -> NaiveRing {
-        let mut held: BTreeMap<u64, &Member> = BTreeMap::new();
+        let mut holders: BTreeMap<u64, &Member> = BTreeMap::new();
         for (token, claimant) in claims {
-            let holder = held.entry(*token).or_insert(claimant);
+            let holder = holders.entry(*token).or_insert(claimant);
             if claimant.label < holder.label {
                 *holder = claimant;
             }
@@ -44,7 +44,7 @@ impl NaiveRing {
 
         let mut zones = BTreeMap::new();
         let mut nodes_by_zone: BTreeMap<&Zone, BTreeSet<NodeId>> = BTreeMap::new();
-        for holder in held.values() {
+        for holder in holders.values() {
             zones.insert(holder.id, holder.zone.clone());
             nodes_by_zone.entry(&holder.zone).or_default().insert(holder.id);
         }
@@ -57,34 +57,37 @@ impl NaiveRing {
             replicas_by_rank[rank] += 1;
         }
 
-        let circle = held.into_iter().map(|(token, holder)| (token, holder.id)).collect();
+        let circle = holders.into_iter().map(|(token, holder)| (token, holder.id)).collect();
         NaiveRing { circle, zones, replicas_by_rank }
     }
 
     /// Returns the number of tokens before `token`. Keys at the same position have the same owners.
     pub fn position(&self, token: Token) -> usize {
-        self.circle.partition_point(|(at, _)| *at < token.0)
+        self.circle.partition_point(|(other, _)| *other < token.0)
     }
 
     /// Returns the highest token with the same position as `token`.
     pub fn arc_end(&self, token: Token) -> Token {
-        Token(self.circle.get(self.position(token)).map_or(u64::MAX, |(at, _)| *at))
+        match self.circle.get(self.position(token)) {
+            Some(&(next_token, _)) => Token(next_token),
+            None => Token(u64::MAX),
+        }
     }
 
     /// Returns the replicas of `token`, in clockwise order. Takes O(tokens).
     pub fn owners(&self, token: Token) -> Replicas {
         let start = self.position(token);
-        let mut missing = self.replicas_by_rank;
+        let mut missing_by_rank = self.replicas_by_rank;
         let mut owners = Replicas::NONE;
         for (_, node) in self.circle[start..].iter().chain(&self.circle[..start]) {
-            if missing == [0; MAX_REPLICAS] {
+            if missing_by_rank == [0; MAX_REPLICAS] {
                 break;
             }
             // Counting only replicas suffices: once a zone is skipped, all its later nodes are too.
             let zone = &self.zones[node];
             let rank = owners.as_slice().iter().filter(|owner| self.zones[owner] == *zone).count();
-            if missing[rank] > 0 && owners.push(*node) {
-                missing[rank] -= 1;
+            if missing_by_rank[rank] > 0 && owners.push(*node) {
+                missing_by_rank[rank] -= 1;
             }
         }
         owners

@@ -290,13 +290,17 @@ impl Topology {
     /// Returns the epoch at which the current change began (stages have consecutive epochs), or
     /// this epoch if none.
     pub fn first_epoch(&self) -> Epoch {
-        let earlier_stages = self.stage().map_or(0, |stage| stage as u64);
+        let Some(stage) = self.stage() else { return self.epoch() };
+        let earlier_stages = stage as u64;
         Epoch(self.epoch().0.saturating_sub(earlier_stages))
     }
 
     /// Returns the ranges that the change in progress moves, ascending.
     pub fn moves(&self) -> &[RangeMove] {
-        self.change.as_ref().map_or(&[], |change| &change.moves)
+        match &self.change {
+            Some(change) => &change.moves,
+            None => &[],
+        }
     }
 
     /// Returns the ranges of the current ring that `node` does not own, ascending.
@@ -315,7 +319,7 @@ impl Topology {
     /// Returns the nodes of both rings, sorted by id and deduplicated. A reweighted node has its
     /// old weight.
     pub fn nodes(&self) -> Vec<Member> {
-        let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
+        let mut nodes: Vec<Member> = self.record.all_members().cloned().collect();
         // The sort is stable, so a node that is in both rings keeps its entry from the current
         // ring.
         nodes.sort_by_key(|member| member.id);
@@ -326,12 +330,12 @@ impl Topology {
     /// Returns the member called `label` in either ring. Case is ignored, because labels are
     /// directory names.
     pub fn find(&self, label: &str) -> Option<&Member> {
-        self.record.everyone().find(|member| member.label.eq_ignore_ascii_case(label))
+        self.record.all_members().find(|member| member.label.eq_ignore_ascii_case(label))
     }
 
     /// Returns the label of `node`, if it is in either ring.
     pub fn label(&self, node: NodeId) -> Option<&Arc<str>> {
-        self.record.everyone().find(|member| member.id == node).map(|member| &member.label)
+        self.record.all_members().find(|member| member.id == node).map(|member| &member.label)
     }
 
     /// Returns true if `node` was once a member or joining, and no longer is. Removal is permanent.
@@ -352,20 +356,20 @@ impl Topology {
     /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in
     /// preference order.
     pub fn replicas(&self, token: Token) -> &Replicas {
-        let (current, _) = self.sets(token);
+        let (current, _) = self.replica_sets(token);
         current
     }
 
     /// Returns true if `node` is in a write set of `token`. A node may hold only such tokens
     /// (RING-6).
     pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
-        let (current, next) = self.sets(token);
+        let (current, next) = self.replica_sets(token);
         current.contains(node) || next.is_some_and(|next| next.contains(node))
     }
 
     /// Plans a write of `token` at `level`.
     pub fn write_plan(&self, token: Token, level: Level) -> Result<WritePlan, NoPlan> {
-        self.plan_write(self.sets(token), level)
+        self.plan_write(self.replica_sets(token), level)
     }
 
     /// Plans a read, and the write of its read repair. That write needs a majority whatever the
@@ -375,7 +379,7 @@ impl Topology {
         token: Token,
         level: Level,
     ) -> Result<(ReadPlan, WritePlan), NoPlan> {
-        let sets = self.sets(token);
+        let sets = self.replica_sets(token);
         Ok((self.plan_read(sets, level)?, self.plan_write(sets, Level::Quorum)?))
     }
 
@@ -435,7 +439,7 @@ impl Topology {
         // The repair is a write, and needs a majority of the next owners too. A read that would not
         // wait for that on the next ring must not wait for it now: ONE is a majority of a single
         // replica, but not of two.
-        let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
+        let is_next_majority = next.is_none_or(|next| level.need(next.len()) > next.len() / 2);
         let blocking_repair = current.is_majority() && is_next_majority;
 
         // Before ReadBoth the next owners may still lack data, so a read does not ask them.
@@ -447,20 +451,26 @@ impl Topology {
     }
 
     /// Returns the current replicas, and the next ones if they must receive writes too.
-    fn sets(&self, token: Token) -> (&Replicas, Option<&Replicas>) {
+    fn replica_sets(&self, token: Token) -> (&Replicas, Option<&Replicas>) {
         let Some(change) = &self.change else { return (self.ring.owners(token), None) };
         if change.stage == Stage::Retiring {
             return (change.ring.owners(token), None);
         }
 
         let index = change.moves.partition_point(|moved| moved.range.last < token);
-        match change.moves.get(index).filter(|moved| moved.range.contains(token)) {
-            None => (self.ring.owners(token), None),
-            // A set is empty if its ring has no members. It could never meet a level, so it is left
-            // out.
-            Some(moved) if moved.old.is_empty() => (&moved.new, None),
-            Some(moved) if moved.new.is_empty() => (&moved.old, None),
-            Some(moved) => (&moved.old, Some(&moved.new)),
+        let moved = match change.moves.get(index) {
+            Some(moved) if moved.range.contains(token) => moved,
+            _ => return (self.ring.owners(token), None),
+        };
+
+        // A set is empty if its ring has no members. It could never meet a level, so it is left
+        // out.
+        if moved.old.is_empty() {
+            (&moved.new, None)
+        } else if moved.new.is_empty() {
+            (&moved.old, None)
+        } else {
+            (&moved.old, Some(&moved.new))
         }
     }
 }
@@ -506,6 +516,8 @@ impl TopologyRecord {
     /// last topology counts.
     pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
         let (mut record, rest): (TopologyRecord, _) = postcard::take_from_bytes(bytes).ok()?;
+
+        // The zones follow the record, in the order of `all_members`.
         if !rest.is_empty() {
             let zones: Vec<Zone> = postcard::from_bytes(rest).ok()?;
             let next = record.change.iter_mut().flat_map(|(_, members)| members);
@@ -513,13 +525,14 @@ impl TopologyRecord {
                 member.zone = zone;
             }
         }
+
         // Require the canonical encoding, which rejects trailing bytes and padded integers.
-        if record.is_sound() && record.encode() == bytes { Some(record) } else { None }
+        if record.is_valid() && record.encode() == bytes { Some(record) } else { None }
     }
 
     fn encode(&self) -> Vec<u8> {
         let bytes = if has_zones(&self.members) || has_zones(self.next_members()) {
-            let zones: Vec<&Zone> = self.everyone().map(|member| &member.zone).collect();
+            let zones: Vec<&Zone> = self.all_members().map(|member| &member.zone).collect();
             postcard::to_stdvec(&(self, zones))
         } else {
             postcard::to_stdvec(self)
@@ -530,24 +543,31 @@ impl TopologyRecord {
     /// Returns the members of the next ring; without a change in progress, those of the current
     /// ring.
     pub fn next_members(&self) -> &[Member] {
-        self.change.as_ref().map_or(&self.members, |(_, members)| members)
+        match &self.change {
+            Some((_, members)) => members,
+            None => &self.members,
+        }
     }
 
     /// Returns the current members, then those of the next ring.
-    fn everyone(&self) -> impl Iterator<Item = &Member> {
+    fn all_members(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
     /// Returns true if all limits hold, all lists are sorted, and each id has one label and one
     /// zone across both rings.
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let has_valid_settings = (1..=MAX_REPLICAS).contains(&usize::from(self.replicas))
             && (1..=MAX_VNODES).contains(&self.vnodes);
         let has_valid_rings = is_valid_ring(&self.members) && is_valid_ring(self.next_members());
         let has_valid_voters = self.voters.len() <= MAX_VOTERS
             && self.voters.iter().all(|voter| *voter < self.next_node)
             && self.voters.is_sorted_by(|a, b| a < b);
-        if !(has_valid_settings && has_valid_rings && has_valid_voters && self.has_valid_names()) {
+        if !(has_valid_settings
+            && has_valid_rings
+            && has_valid_voters
+            && self.has_valid_identities())
+        {
             return false;
         }
 
@@ -557,20 +577,20 @@ impl TopologyRecord {
     }
 
     /// Returns true if all ids, labels and zones are valid, and both rings agree on them.
-    fn has_valid_names(&self) -> bool {
-        let names: BTreeSet<_> =
-            self.everyone().map(|member| (member.id, &member.label, &member.zone)).collect();
-        for (id, label, zone) in &names {
+    fn has_valid_identities(&self) -> bool {
+        let identities: BTreeSet<_> =
+            self.all_members().map(|member| (member.id, &member.label, &member.zone)).collect();
+        for (id, label, zone) in &identities {
             if *id >= self.next_node || check_label(label).is_err() || !zone.is_valid() {
                 return false;
             }
         }
 
-        // A node that is in both rings counts once in `names`, so any repeat is a conflict.
-        let ids: BTreeSet<_> = names.iter().map(|(id, ..)| id).collect();
+        // A node that is in both rings counts once in `identities`, so any repeat is a conflict.
+        let ids: BTreeSet<_> = identities.iter().map(|(id, ..)| id).collect();
         let labels: BTreeSet<_> =
-            names.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
-        ids.len() == names.len() && labels.len() == names.len()
+            identities.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
+        ids.len() == identities.len() && labels.len() == identities.len()
     }
 
     /// Returns true if `node` is in the current ring, but not in the next.

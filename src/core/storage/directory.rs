@@ -149,10 +149,11 @@ impl LockedDir {
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
         create_if_missing(path).map_err(|error| match error.kind() {
             ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
-                StorageError::Foreign { file: shown(path) }
+                StorageError::Foreign { file: display_path(path) }
             }
-            _ => StorageError::creating(&shown(path), &error),
+            _ => StorageError::creating(&display_path(path), &error),
         })?;
+
         let disk = Arc::new(RealDisk::new(path).map_err(|error| listing_error(path, &error))?);
         if !rewrite::is_unfinished(&*disk).map_err(|error| listing_error(path, &error))? {
             // Check before locking too, so that no LOCK file is left in a foreign directory.
@@ -163,7 +164,8 @@ impl LockedDir {
         let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
         // Recovery moves and removes files, so reject links first.
         check_files(&disk, path)?;
-        rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
+        rewrite::recover(&*disk)
+            .map_err(|error| StorageError::creating(&display_path(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
     }
 }
@@ -188,33 +190,36 @@ pub struct Directory {
 impl Directory {
     /// Opens the data directory at `path`. Returns it with the sorted labels of its nodes.
     ///
-    /// If it is missing, empty or incomplete, it is created with the settings `fresh`.
+    /// If it is missing, empty or incomplete, it is created with `settings`.
     ///
     /// # Errors
-    /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it
-    /// holds a foreign file, E104 if its format is unsupported, E101 if FORMAT is corrupt, E120 or
-    /// E122 if it cannot be created.
-    pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
-        Directory::open_locked(LockedDir::lock(path)?, fresh)
+    /// E110 if another process has locked it, E106 if its clock differs from that of `settings`,
+    /// E103 if it holds a foreign file, E104 if its format is unsupported, E101 if FORMAT is
+    /// corrupt, E120 or E122 if it cannot be created.
+    pub fn open(
+        path: &Path,
+        settings: &Manifest,
+    ) -> Result<(Directory, Vec<String>), StorageError> {
+        Directory::open_locked(LockedDir::lock(path)?, settings)
     }
 
     /// Like [`Directory::open`], without a lock, on a disk that no other process can reach.
     pub fn on_disk(
         disk: Arc<dyn Disk>,
-        fresh: &Manifest,
+        settings: &Manifest,
     ) -> Result<(Directory, Vec<String>), StorageError> {
-        Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
+        Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, settings)
     }
 
     /// Like [`Directory::open`], for a directory that is locked already.
     pub fn open_locked(
-        locked: LockedDir,
-        fresh: &Manifest,
+        locked_dir: LockedDir,
+        settings: &Manifest,
     ) -> Result<(Directory, Vec<String>), StorageError> {
-        let LockedDir { disk, path, lock } = locked;
+        let LockedDir { disk, path, lock } = locked_dir;
         let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
         let (format, has_nodes) =
-            if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, false) };
+            if has_format { read_format(&*disk, FORMAT)? } else { (*settings, false) };
         let directory = Directory {
             disk,
             format,
@@ -232,27 +237,29 @@ impl Directory {
                 directory.remove_node(&label)?;
             }
         }
+
         directory.update(FORMAT, |disk| {
-            if has_temporary && has_format {
-                disk.remove(FORMAT_TMP)?;
-            } else if has_temporary {
-                // The previous run may have moved nodes aside and crashed before the directory
-                // fsync.
-                disk.sync_dir("")?;
-            }
             if !has_format {
+                if has_temporary {
+                    // The previous run may have moved nodes aside and crashed before the directory
+                    // fsync.
+                    disk.sync_dir("")?;
+                }
                 write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
+            } else if has_temporary {
+                disk.remove(FORMAT_TMP)?;
             }
+
             // Fsync even if FORMAT exists, because its creator may have crashed right after the
             // rename. A power loss would then bring FORMAT.tmp back, and the next start would move
             // the nodes aside.
             disk.sync_dir("")
         })?;
 
-        if format.clock != fresh.clock {
+        if format.clock != settings.clock {
             let is_simulated = format.clock == ClockKind::Virtual;
             return Err(StorageError::OtherClock {
-                directory: shown(&directory.path),
+                directory: display_path(&directory.path),
                 is_simulated,
             });
         }
@@ -271,12 +278,15 @@ impl Directory {
     /// Pass `true` once a node's WAL durably holds a topology that names it. Pass `false` once
     /// every WAL holds a topology without nodes, and before the last WAL is removed.
     pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
-        let mut recorded = lock(&self.has_nodes);
-        // Leave `None` on failure, because either version of FORMAT may then be on disk.
-        if recorded.take() != Some(has_nodes) {
-            self.replace_format(self.format, has_nodes)?;
+        let mut state = lock(&self.has_nodes);
+        if *state == Some(has_nodes) {
+            return Ok(());
         }
-        *recorded = Some(has_nodes);
+
+        // Leave `None` on failure, because either version of FORMAT may then be on disk.
+        *state = None;
+        self.replace_format(self.format, has_nodes)?;
+        *state = Some(has_nodes);
         Ok(())
     }
 
@@ -307,7 +317,7 @@ impl Directory {
     /// Fails with E102 if FORMAT says that there are nodes. Call it when no WAL was found.
     pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
         if self.has_nodes() {
-            Err(StorageError::AllWalsGone { directory: shown(&self.path) })
+            Err(StorageError::AllWalsGone { directory: display_path(&self.path) })
         } else {
             Ok(())
         }
@@ -318,7 +328,7 @@ impl Directory {
     pub(crate) fn refuse_live_node(&self) -> Result<(), StorageError> {
         let has_peers = !self.read_note(Note::Peers)?.is_empty();
         if has_peers {
-            Err(StorageError::OfLiveNode { directory: shown(&self.path) })
+            Err(StorageError::OfLiveNode { directory: display_path(&self.path) })
         } else {
             Ok(())
         }
@@ -347,9 +357,9 @@ impl Directory {
     /// Reads a file written by [`Directory::write_checked_note`]. Returns `None` if it is missing
     /// or corrupt.
     pub fn read_checked_note(&self, note: Note) -> Result<Option<String>, StorageError> {
-        let all = self.read_note(note)?;
-        let intact = all.split_once('\n').filter(|(first, text)| *first == checksum_line(text));
-        Ok(intact.map(|(_, text)| text.to_owned()))
+        let contents = self.read_note(note)?;
+        let Some((first_line, text)) = contents.split_once('\n') else { return Ok(None) };
+        if first_line == checksum_line(text) { Ok(Some(text.to_owned())) } else { Ok(None) }
     }
 
     /// Returns `true` if a lock keeps other processes out, as it does for real files.
@@ -361,7 +371,7 @@ impl Directory {
     /// finished.
     pub fn verify(&self) -> Result<(), StorageError> {
         if !DirListing::read(&*self.disk, &self.path)?.has_format {
-            return Err(StorageError::NoFormat { directory: shown(&self.path) });
+            return Err(StorageError::NoFormat { directory: display_path(&self.path) });
         }
         let (format, _) = read_format(&*self.disk, FORMAT)?;
         if format == self.format {
@@ -383,7 +393,7 @@ impl Directory {
                 setting,
                 given,
                 kept,
-                directory: shown(&self.path),
+                directory: display_path(&self.path),
             }),
             _ => Ok(()),
         };
@@ -398,7 +408,7 @@ impl Directory {
         write: impl FnOnce(&dyn Disk) -> io::Result<()>,
     ) -> Result<(), StorageError> {
         write(&*self.disk)
-            .map_err(|error| StorageError::creating(&shown(&self.path.join(name)), &error))
+            .map_err(|error| StorageError::creating(&display_path(&self.path.join(name)), &error))
     }
 }
 
@@ -452,47 +462,59 @@ impl DirListing {
     /// Lists the directory. Fails with E103 if it is not a data directory, and with E104 if it has
     /// [`DEFERRED`].
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
-        let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
-        let names = disk.list("").map_err(|error| listing_error(path, &error))?;
-        let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN || name == rewrite::DONE);
+        let entries = disk.list("").map_err(|error| listing_error(path, &error))?;
+        let is_rewriting =
+            entries.iter().any(|entry| entry == rewrite::BEGUN || entry == rewrite::DONE);
 
         let mut listing = DirListing::default();
-        for name in &names {
-            let is_undo_file = is_rewriting && name.starts_with(rewrite::OLD);
-            if name == LOCK || is_note(name) || is_undo_file || name.starts_with(aside::PREFIX) {
+        for entry in &entries {
+            let is_undo_file = is_rewriting && entry.starts_with(rewrite::OLD);
+            let is_aside = entry.starts_with(aside::PREFIX);
+            if entry == LOCK || is_note(entry) || is_undo_file || is_aside {
                 continue;
             }
-            match (name.as_str(), name.strip_suffix('/')) {
-                (FORMAT, _) => listing.has_format = true,
-                (FORMAT_TMP, _) => listing.has_temporary = true,
-                (DEFERRED, _) => {
-                    return Err(StorageError::DeferredSync { file: shown(&path.join(name)) });
-                }
-                (_, Some(label)) if check_label(label).is_ok() => {
-                    listing.labels.push(label.to_owned())
-                }
-                _ => return Err(foreign(name)),
+
+            if entry == FORMAT {
+                listing.has_format = true;
+            } else if entry == FORMAT_TMP {
+                listing.has_temporary = true;
+            } else if let Some(label) = entry.strip_suffix('/')
+                && check_label(label).is_ok()
+            {
+                listing.labels.push(label.to_owned());
+            } else if entry == DEFERRED {
+                return Err(StorageError::DeferredSync { file: display_path(&path.join(entry)) });
+            } else {
+                return Err(StorageError::Foreign { file: display_path(&path.join(entry)) });
             }
+        }
+
+        listing.check_format(disk, path)?;
+        Ok(listing)
+    }
+
+    /// Fails with E103 if there are nodes without FORMAT, unless their creation was interrupted.
+    fn check_format(&self, disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+        if self.has_format || self.labels.is_empty() {
+            return Ok(());
         }
 
         // FORMAT may appear concurrently if another process is creating the directory. Locking will
         // then fail.
-        let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
-        if listing.labels.is_empty()
-            || listing.has_format
-            || listing.has_temporary && is_incomplete()
-        {
-            return Ok(listing);
+        let is_incomplete = self.has_temporary
+            && (read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok());
+        if is_incomplete {
+            return Ok(());
         }
 
         // The directory is rejected either way. A segment shows that it is a data directory that
         // has lost its FORMAT.
-        for label in &listing.labels {
+        for label in &self.labels {
             if !WalFiles::list(disk, label)?.segments.is_empty() {
-                return Err(StorageError::NoFormat { directory: shown(path) });
+                return Err(StorageError::NoFormat { directory: display_path(path) });
             }
         }
-        Err(foreign(&listing.labels[0]))
+        Err(StorageError::Foreign { file: display_path(&path.join(&self.labels[0])) })
     }
 }
 
@@ -510,7 +532,7 @@ fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> 
             name == FORMAT && matches!(read_format(disk, FORMAT), Err(StorageError::Older { .. }))
         };
         if is_old {
-            return Err(StorageError::Older { file: shown(&path.join(name)) });
+            return Err(StorageError::Older { file: display_path(&path.join(name)) });
         }
     }
     Ok(())
@@ -523,12 +545,11 @@ fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> 
 /// node.
 fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
     for name in list_files(disk, path)? {
-        let file = shown(&path.join(&name));
+        let file = display_path(&path.join(&name));
         // A non-UTF-8 name fails this lookup. It is rejected later as a foreign file.
-        if if_found(disk.is_plain(&name))
-            .map_err(|error| StorageError::reading(&file, 0, &error))?
-            == Some(false)
-        {
+        let is_plain = if_found(disk.is_plain(&name))
+            .map_err(|error| StorageError::reading(&file, 0, &error))?;
+        if is_plain == Some(false) {
             return Err(StorageError::NotPlain { file });
         }
     }
@@ -538,7 +559,6 @@ fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
 /// Lists the files of the directory, of its nodes and of `_UNDO/`. Fails with E103 if `_UNDO/`
 /// holds a foreign file.
 fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError> {
-    let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
     let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
 
     // Descend only into the directories that kvsim may have created.
@@ -551,9 +571,14 @@ fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError>
         }
     }
     for dir in dirs {
-        for name in disk.list(&dir).map_err(|error| unreadable(&dir, error))? {
+        let files = disk
+            .list(&dir)
+            .map_err(|error| StorageError::reading(&display_path(&path.join(&dir)), 0, &error))?;
+        for name in files {
             if dir == rewrite::OLD && rewrite::original_name(&name).is_none() {
-                return Err(StorageError::Foreign { file: shown(&path.join(dir).join(name)) });
+                return Err(StorageError::Foreign {
+                    file: display_path(&path.join(dir).join(name)),
+                });
             }
             names.push(format!("{dir}/{name}"));
         }
@@ -568,15 +593,15 @@ fn is_note(name: &str) -> bool {
     Note::ALL.iter().any(|note| note.name() == name.trim_end_matches(TEMPORARY))
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.display().to_string()
 }
 
 /// Converts a failure to open or list the directory.
 fn listing_error(path: &Path, error: &io::Error) -> StorageError {
     match error.kind() {
-        ErrorKind::NotADirectory => StorageError::Foreign { file: shown(path) },
-        _ => StorageError::reading(&shown(path), 0, error),
+        ErrorKind::NotADirectory => StorageError::Foreign { file: display_path(path) },
+        _ => StorageError::reading(&display_path(path), 0, error),
     }
 }
 
@@ -587,10 +612,14 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
     }
     fs::create_dir_all(path)?;
     // The parent of a relative path with one part is empty, which cannot be opened.
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
+    let parent = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    };
+    RealDisk::new(parent)?.sync_dir("")
 }
 
+/// Reads FORMAT or FORMAT.tmp. Returns the manifest, and whether the directory has nodes.
 fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageError> {
     let text = read_text(disk, name, MAX_FORMAT_BYTES)?;
     let file = name.to_owned();
@@ -600,21 +629,20 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
 
     // Check the version first, because another version's FORMAT would fail to parse and look
     // corrupt.
-    match (title, version) {
-        (Some(TITLE), Some(found))
-            if found > ZONES_VERSION && !has_damaged_version(&text, found) =>
-        {
-            Err(StorageError::Newer { file, found, known: ZONES_VERSION })
+    if title == Some(TITLE)
+        && let Some(found) = version
+    {
+        if found > ZONES_VERSION && !has_damaged_version(&text, found) {
+            return Err(StorageError::Newer { file, found, known: ZONES_VERSION });
         }
-        (Some(TITLE), Some(found))
-            if found < FORMAT_VERSION && !has_damaged_version(&text, found) =>
-        {
-            Err(StorageError::Older { file })
+        if found < FORMAT_VERSION && !has_damaged_version(&text, found) {
+            return Err(StorageError::Older { file });
         }
-        // Report corruption even without the title. The hint for a foreign file would have the user
-        // remove FORMAT.
-        _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
+
+    // Report corruption even without the title. The hint for a foreign file would have the user
+    // remove FORMAT.
+    Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file })
 }
 
 /// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and

@@ -55,25 +55,29 @@ impl<V> KeyMap<V> {
 
     /// Returns the value of `key`, after inserting a `new` one if there is none.
     pub fn get_or_insert_with(&mut self, key: &Key, new: impl FnOnce() -> V) -> &mut V {
-        let position = self.position(key).unwrap_or(self.len());
-        if position == self.len() {
-            assert!(u32::try_from(position).is_ok(), "a position has 32 bits");
-            self.entries.push((key.clone(), new()));
-            self.positions.insert_unique(hash(key), position as u32, |at| {
-                hash(&self.entries[*at as usize].0)
-            });
+        if let Some(position) = self.position(key) {
+            return &mut self.entries[position].1;
         }
+
+        let position = self.len();
+        assert!(u32::try_from(position).is_ok(), "a position has 32 bits");
+        self.entries.push((key.clone(), new()));
+        let rehash = |at: &u32| hash(&self.entries[*at as usize].0);
+        self.positions.insert_unique(hash(key), position as u32, rehash);
         &mut self.entries[position].1
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<V> {
         let KeyMap { entries, positions } = self;
-        let (gap, _) =
-            positions.find_entry(hash(key), |at| entries[*at as usize].0 == *key).ok()?.remove();
+        let bucket = positions.find_entry(hash(key), |at| entries[*at as usize].0 == *key).ok()?;
+        let (gap, _) = bucket.remove();
         let (_, value) = entries.swap_remove(gap as usize);
-        if let Some((moved, _)) = entries.get(gap as usize)
+
+        // The last entry has moved into the gap, unless it was the one removed.
+        let old_position = entries.len();
+        if let Some((moved_key, _)) = entries.get(gap as usize)
             && let Some(position) =
-                positions.find_mut(hash(moved), |at| *at as usize == entries.len())
+                positions.find_mut(hash(moved_key), |at| *at as usize == old_position)
         {
             *position = gap;
         }
@@ -90,11 +94,15 @@ impl<V> KeyMap<V> {
     pub fn extract_if(&mut self, select: impl Fn(&Key, &V) -> bool) -> Vec<(Key, V)> {
         let selected = self.iter().filter(|(key, value)| select(key, value));
         let keys: Vec<_> = selected.map(|(key, _)| key.clone()).collect();
+
         // Backwards, so that a removal moves only an entry that stays.
-        keys.into_iter()
-            .rev()
-            .filter_map(|key| self.remove(&key).map(|value| (key, value)))
-            .collect()
+        let mut entries = Vec::new();
+        for key in keys.into_iter().rev() {
+            if let Some(value) = self.remove(&key) {
+                entries.push((key, value));
+            }
+        }
+        entries
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {

@@ -1,12 +1,22 @@
 //! Encodes and decodes records and [segment headers](SegmentHeader). [`wal`](super::wal) shows the
 //! record layout.
 //!
+//! The body of a write has these fields. Its flags say which of the optional ones are present:
+//!
+//! ```text
+//! +---------+-------+----------+-----------+------------+-----+---------+
+//! | version | flags | [expiry] | [lineage] | key length | key | [value] |
+//! +---------+-------+----------+-----------+------------+-----+---------+
+//!     16        1        8                       2                rest    bytes
+//! ```
+//!
 //! Tests pin the exact bytes, and any change needs a new [`FORMAT_VERSION`].
 //!
 //! The checksum [`seed`] depends on the node and the segment, so a misdirected write from another
 //! file is detected. Decoding is safe on arbitrary input: it checks the length and the checksum
 //! before it allocates.
 
+use std::cmp::Ordering;
 use std::mem::take;
 
 use bytes::{Buf, BufMut, TryGetError};
@@ -272,23 +282,7 @@ impl RecordBody {
 
     fn encode(&self, buffer: &mut Vec<u8>) {
         match self {
-            RecordBody::Version { key, entry: Entry { value, version, expires, lineage } } => {
-                put_version(buffer, *version);
-                let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
-                let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
-                let lineage_flag = if lineage.is_some() { HAS_LINEAGE } else { 0 };
-                buffer.push(value_flag | expiry_flag | lineage_flag | key.kind() << KEY_KIND_SHIFT);
-                if let Some(expires) = expires {
-                    buffer.put_u64_le(expires.0);
-                }
-                if let Some(lineage) = lineage {
-                    put_lineage(buffer, lineage);
-                }
-                buffer.put_u16_le(key.bytes().len() as u16);
-                buffer.put_slice(key.bytes());
-                // The value needs no length: it is the rest of the record.
-                buffer.put_slice(value.as_deref().unwrap_or_default());
-            }
+            RecordBody::Version { key, entry } => put_write(buffer, key, entry),
             RecordBody::Discard { ranges, upto } => {
                 put_version(buffer, *upto);
                 for range in ranges {
@@ -331,8 +325,10 @@ impl RecordBody {
             }
             KIND_TOPOLOGY => RecordBody::Topology { encoded: take(bytes).to_vec() },
             KIND_CLOCK => RecordBody::Clock { time: Time(bytes.try_get_u64_le()?) },
-            KIND_RECOVERING if matches!(bytes, [0..=2]) => {
-                RecordBody::Recovering { lost: LostData::ALL[usize::from(bytes.get_u8())] }
+            KIND_RECOVERING => {
+                let index = usize::from(bytes.try_get_u8()?);
+                let lost = *LostData::ALL.get(index).ok_or(RecordError::RecordBody)?;
+                RecordBody::Recovering { lost }
             }
             KIND_BOOT => {
                 let id = bytes.try_get_u128_le()?;
@@ -346,14 +342,37 @@ impl RecordBody {
     }
 }
 
+fn put_write(buffer: &mut Vec<u8>, key: &Key, entry: &Entry) {
+    let Entry { value, version, expires, lineage } = entry;
+    put_version(buffer, *version);
+
+    let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
+    let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
+    let lineage_flag = if lineage.is_some() { HAS_LINEAGE } else { 0 };
+    buffer.push(value_flag | expiry_flag | lineage_flag | (key.kind() << KEY_KIND_SHIFT));
+    if let Some(expires) = expires {
+        buffer.put_u64_le(expires.0);
+    }
+    if let Some(lineage) = lineage {
+        put_lineage(buffer, lineage);
+    }
+
+    buffer.put_u16_le(key.bytes().len() as u16);
+    buffer.put_slice(key.bytes());
+    // The value needs no length: it is the rest of the record.
+    buffer.put_slice(value.as_deref().unwrap_or_default());
+}
+
 fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
     let version = get_version(bytes)?;
     let flags = bytes.try_get_u8()?;
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
     let lineage = if flags & HAS_LINEAGE == 0 { None } else { Some(get_lineage(bytes)?) };
-    let length = usize::from(bytes.try_get_u16_le()?);
-    let key = bytes.split_off(..length).and_then(|key| Key::decode(flags >> KEY_KIND_SHIFT, key));
-    let key = key.ok_or(RecordError::RecordBody)?;
+
+    let key_length = usize::from(bytes.try_get_u16_le()?);
+    let key_bytes = bytes.split_off(..key_length).ok_or(RecordError::RecordBody)?;
+    let key = Key::decode(flags >> KEY_KIND_SHIFT, key_bytes).ok_or(RecordError::RecordBody)?;
+
     let value = if flags & HAS_VALUE == 0 { None } else { Some(take(bytes).into()) };
     Ok(RecordBody::Version { key, entry: Entry { value, version, expires, lineage } })
 }
@@ -395,11 +414,13 @@ fn put_lineage(buffer: &mut Vec<u8>, lineage: &Lineage) {
 }
 
 fn get_lineage(bytes: &mut &[u8]) -> Result<Lineage, RecordError> {
-    let count = bytes.try_get_u8()?;
-    let ids: Vec<Version> =
-        (0..count & !HAS_INTENT).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
-    let intent = if count & HAS_INTENT == 0 { None } else { Some(get_intent(bytes)?) };
-    (ids, intent).try_into().map_err(|_| RecordError::RecordBody)
+    let first_byte = bytes.try_get_u8()?;
+    let count = first_byte & !HAS_INTENT;
+    let has_intent = first_byte & HAS_INTENT != 0;
+
+    let ids: Vec<Version> = (0..count).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
+    let intent = if has_intent { Some(get_intent(bytes)?) } else { None };
+    Lineage::try_from((ids, intent)).map_err(|_| RecordError::RecordBody)
 }
 
 fn get_intent(bytes: &mut &[u8]) -> Result<Intent, RecordError> {
@@ -504,7 +525,7 @@ impl SegmentHeader {
             bytes.put_u64_le(field);
         }
         bytes.put_u64_le(header_checksum(&bytes));
-        std::array::from_fn(|index| bytes[index])
+        bytes.try_into().expect("the magic bytes and seven fields fill the header")
     }
 
     /// Decodes the header at the start of a file.
@@ -526,35 +547,42 @@ impl SegmentHeader {
 
         // Check the version before the length and the checksum, which a newer format may have
         // changed.
-        let version = match rest.try_get_u32_le() {
-            Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
-                return Err(HeaderError::Newer(version));
-            }
-            Ok(version) if bytes.len() >= HEADER_BYTES => version,
-            _ => return Err(HeaderError::Damaged),
-        };
-        rest.advance(size_of::<u32>());
-
-        let [uid, first_sequence, epoch, previous_last, upto, checksum] =
-            std::array::from_fn(|_| rest.get_u64_le());
-        let compacted_upto = Some(upto).filter(|upto| *upto != 0);
-        let is_valid = checksum == header_checksum(bytes)
-            && previous_last.checked_add(1) == Some(first_sequence)
-            && (first_sequence..=MAX_SEQUENCE).contains(&compacted_upto.unwrap_or(first_sequence));
-        let header = SegmentHeader {
-            uid,
-            first_sequence,
-            epoch: Epoch(epoch),
-            previous_last,
-            compacted_upto,
-        };
-        if !is_valid || version > header.version() {
+        let version = rest.try_get_u32_le().map_err(|_| HeaderError::Damaged)?;
+        if version > FORMAT_VERSION && version <= MAX_FORMAT_VERSION {
+            return Err(HeaderError::Newer(version));
+        }
+        if bytes.len() < HEADER_BYTES {
             return Err(HeaderError::Damaged);
         }
-        if version < header.version() {
-            return Err(HeaderError::Older);
+
+        let _reserved = rest.get_u32_le();
+        let header = SegmentHeader {
+            uid: rest.get_u64_le(),
+            first_sequence: rest.get_u64_le(),
+            epoch: Epoch(rest.get_u64_le()),
+            previous_last: rest.get_u64_le(),
+            compacted_upto: match rest.get_u64_le() {
+                0 => None,
+                upto => Some(upto),
+            },
+        };
+        let checksum = rest.get_u64_le();
+        if checksum != header_checksum(bytes) || !header.has_valid_sequences() {
+            return Err(HeaderError::Damaged);
         }
-        Ok(header)
+
+        match version.cmp(&header.version()) {
+            Ordering::Equal => Ok(header),
+            Ordering::Less => Err(HeaderError::Older),
+            Ordering::Greater => Err(HeaderError::Damaged),
+        }
+    }
+
+    /// Returns `true` if the sequence numbers agree with each other, and are far from overflowing.
+    fn has_valid_sequences(&self) -> bool {
+        let follows_previous = self.previous_last.checked_add(1) == Some(self.first_sequence);
+        let highest = self.compacted_upto.unwrap_or(self.first_sequence);
+        follows_previous && self.first_sequence <= highest && highest <= MAX_SEQUENCE
     }
 }
 
@@ -567,10 +595,10 @@ fn has_damaged_signature(bytes: &[u8]) -> bool {
         return false;
     }
     [UNCOMPACTED_VERSION, FORMAT_VERSION].into_iter().any(|version| {
-        let mut written = MAGIC.to_vec();
-        written.put_u32_le(version);
-        written.put_slice(&header[written.len()..]);
-        header_checksum(&written) == checksum
+        let mut repaired_header = MAGIC.to_vec();
+        repaired_header.put_u32_le(version);
+        repaired_header.put_slice(&header[repaired_header.len()..]);
+        header_checksum(&repaired_header) == checksum
     })
 }
 

@@ -253,8 +253,8 @@ impl Store {
     /// floor only if the key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let lost = self.control().latest.lost;
-        let bound = |shard: &Shard, known| {
-            if known { Version::ZERO } else { deleted_upto(shard, key, lost) }
+        let bound = |shard: &Shard, is_present| {
+            if is_present { Version::ZERO } else { deleted_upto(shard, key, lost) }
         };
         self.apply(epoch, key, entry, bound)
     }
@@ -268,14 +268,15 @@ impl Store {
         version: Version,
     ) -> StoreResult<()> {
         let shard = self.shard_in(epoch, key)?;
-        let promised = shard.bound(key.token());
-        if version > promised {
+        let bound = shard.bound(key.token());
+        if version > bound {
             return Ok(());
         }
+
         // The coordinator may retry just above the returned version, so it must also cover the
         // stored entry.
-        let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
-        Err(StoreRefusal::BelowFloor(promised.max(held)))
+        let stored_version = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
+        Err(StoreRefusal::BelowFloor(bound.max(stored_version)))
     }
 
     /// Returns the newest version of `key`, without I/O.
@@ -428,8 +429,8 @@ impl Store {
         let shard = self.table.lock(key.token());
         // Read the epoch under the lock, or it could change between this check and the request's
         // effect.
-        let own = self.epoch();
-        if own == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
+        let store_epoch = self.epoch();
+        if store_epoch == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(store_epoch)) }
     }
 
     /// Looks up `key`, and maps its slot to the result with `answer`.
@@ -440,9 +441,14 @@ impl Store {
         key: &Key,
         answer: impl FnOnce(Option<Slot>) -> T,
     ) -> Lookup<T> {
-        let slot = shard.current(key);
-        let floor = if slot.is_some() { Version::ZERO } else { shard.floor(key.token()) };
-        Lookup { found: answer(slot), staged: slot.and_then(|slot| self.staged(slot.at)), floor }
+        match shard.current(key) {
+            Some(slot) => Lookup {
+                found: answer(Some(slot)),
+                staged: self.staged(slot.at),
+                floor: Version::ZERO,
+            },
+            None => Lookup { found: answer(None), staged: None, floor: shard.floor(key.token()) },
+        }
     }
 
     /// Applies [`Entry::supersedes`] to the entry in `slot`. Fetches the stored value only to break
@@ -480,8 +486,9 @@ impl Store {
         key: &Key,
         slot: Option<Slot>,
     ) -> Result<Option<Entry>, StorageError> {
-        let Some(slot) = slot.filter(Slot::is_plain_value) else {
-            return self.read_uncacheable(key, slot);
+        let slot = match slot {
+            Some(slot) if slot.is_plain_value() => slot,
+            _ => return self.read_uncacheable(key, slot),
         };
         if let Some(value) = self.cache().get(key) {
             return Ok(Some(slot.entry(Some(value.clone()))));
@@ -516,8 +523,8 @@ impl Store {
 
     /// Replaces or removes the cached value of `key`, which `entry` has overwritten.
     fn update_cache(&self, key: &Key, entry: &Entry) {
-        match (&entry.value, &entry.lineage) {
-            (Some(value), None) => self.cache().replace(key, value),
+        match &entry.value {
+            Some(value) if entry.lineage.is_none() => self.cache().replace(key, value),
             _ => self.cache().remove(key),
         }
     }
@@ -771,6 +778,6 @@ fn deleted_upto(shard: &Shard, key: &Key, lost: LostData) -> Version {
     // After losing fsynced records, a key can be missing without a delete: compaction dropped its
     // old entry, and the new one is lost. The floor proves nothing then, but a clear or an unpurged
     // tombstone still does.
-    let droppable = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
-    shard.cleared.at(key.token()).max(droppable)
+    let tombstone_version = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
+    shard.cleared.at(key.token()).max(tombstone_version)
 }

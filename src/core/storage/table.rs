@@ -59,6 +59,11 @@ impl Slot {
         self.tombstone || self.expires.is_some_and(|at| at <= now)
     }
 
+    /// Returns `true` if a floor can make the entry droppable: a tombstone or a value with a TTL.
+    fn is_gc_candidate(&self) -> bool {
+        self.tombstone || self.expires.is_some()
+    }
+
     /// Returns `true` for a value without a lineage.
     pub fn is_plain_value(&self) -> bool {
         !self.tombstone && !self.has_lineage
@@ -160,16 +165,21 @@ impl Table {
 
             let mut shard = self.lock_shard(index);
             shard.slots.sort();
-            let ahead =
-                ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
-            let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
-            let current = found.filter(|(key, slot)| !shard.is_droppable(key, slot));
-            for item in current.filter_map(|(key, slot)| item(key, slot)) {
-                // Only an entry beyond the limit shows that more follow.
-                if page.len() == limit {
-                    return (page, true);
+            for range in ranges {
+                if after.is_some_and(|after| range.last < after.token()) {
+                    continue;
                 }
-                page.push(item);
+                for (key, slot) in shard.slots.sorted(*range, after) {
+                    if shard.is_droppable(key, &slot) {
+                        continue;
+                    }
+                    let Some(item) = item(key, slot) else { continue };
+                    // Only an entry beyond the limit shows that more follow.
+                    if page.len() == limit {
+                        return (page, true);
+                    }
+                    page.push(item);
+                }
             }
         }
         (page, false)
@@ -182,9 +192,13 @@ impl Table {
 
     /// Returns the bytes of the entries that every compaction keeps.
     pub fn kept_bytes(&self) -> u64 {
-        self.lock_each()
-            .map(|shard| shard.usage.0.iter().map(|(_, usage)| usage.kept).sum::<u64>())
-            .sum()
+        let mut bytes = 0;
+        for shard in self.lock_each() {
+            for (_, usage) in &shard.usage.0 {
+                bytes += usage.kept;
+            }
+        }
+        bytes
     }
 
     /// Returns the number of entries, and the sum of `count` over all shards.
@@ -211,17 +225,18 @@ impl Table {
 
     /// Returns a shard's token range.
     fn bounds(&self, index: usize) -> TokenRange {
-        let bits = self.shards.len().ilog2();
-        let first = (index as u64).unbounded_shl(64 - bits);
-        TokenRange { first: Token(first), last: Token(first | u64::MAX >> bits) }
+        // The top bits are the index. The others run from all zeros to all ones.
+        let index_bits = self.shards.len().ilog2();
+        let first = (index as u64).unbounded_shl(64 - index_bits);
+        TokenRange { first: Token(first), last: Token(first | (u64::MAX >> index_bits)) }
     }
 
     /// Returns the part of `range` that lies in a shard.
     fn clip(&self, range: TokenRange, index: usize) -> Option<TokenRange> {
         let bounds = self.bounds(index);
-        let part =
-            TokenRange { first: range.first.max(bounds.first), last: range.last.min(bounds.last) };
-        (part.first <= part.last).then_some(part)
+        let first = range.first.max(bounds.first);
+        let last = range.last.min(bounds.last);
+        if first <= last { Some(TokenRange { first, last }) } else { None }
     }
 
     /// Returns the `items` whose ranges (ascending, disjoint) overlap a shard.
@@ -232,8 +247,9 @@ impl Table {
         range: impl Fn(&T) -> TokenRange,
     ) -> &'a [T] {
         let bounds = self.bounds(index);
-        let ahead = &items[items.partition_point(|item| range(item).last < bounds.first)..];
-        &ahead[..ahead.partition_point(|item| range(item).first <= bounds.last)]
+        let start = items.partition_point(|item| range(item).last < bounds.first);
+        let count = items[start..].partition_point(|item| range(item).first <= bounds.last);
+        &items[start..start + count]
     }
 }
 
@@ -302,7 +318,7 @@ impl Shard {
     #[inline]
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Fast path: most values never expire, so skip the floor lookup.
-        if !slot.is_dead(Time::NEVER) || slot.has_intent {
+        if !slot.is_gc_candidate() || slot.has_intent {
             return false;
         }
         let floor = self.floor(key.token());
@@ -324,7 +340,9 @@ impl Shard {
     /// Records that a compaction moved the record of `key`, unless the key has a newer record by
     /// now.
     pub fn relocate(&mut self, key: &Key, from: Location, to: Location) {
-        if let Some(slot) = self.get(key).filter(|slot| slot.at == from) {
+        if let Some(slot) = self.get(key)
+            && slot.at == from
+        {
             self.insert(key, Slot { at: to, ..slot });
         }
     }
@@ -345,29 +363,29 @@ impl Shard {
         }
 
         // No entry is left that these changes could make droppable, so the counts stay right.
-        if upto == Version::MAX {
-            self.floors.forget(range);
-            self.promised.forget(range);
-            // Reinsert ballots to recount them, because the old floor may have made them droppable.
-            for (key, slot) in
-                discarded.extract_if(.., |(key, _)| key.is_ballot() && range.first == range.last)
-            {
+        if upto < Version::MAX {
+            self.cleared.raise(range, upto);
+            return discarded;
+        }
+        self.floors.forget(range);
+        self.promised.forget(range);
+
+        // Reinsert ballots to recount them, because the old floor may have made them droppable.
+        if range.first == range.last {
+            for (key, slot) in discarded.extract_if(.., |(key, _)| key.is_ballot()) {
                 self.insert(&key, slot);
             }
-        } else {
-            self.cleared.raise(range, upto);
         }
         discarded
     }
 
     /// Returns `true` if [`Shard::discard`] would change anything.
     pub fn would_discard(&self, range: TokenRange, upto: Version) -> bool {
-        match upto {
-            Version::MAX => {
-                self.within(range).next().is_some() || !self.range_floors(range).is_empty()
-            }
-            upto => self.cleared.pieces(range).any(|(_, cleared)| cleared < upto),
+        if upto < Version::MAX {
+            return self.cleared.pieces(range).any(|(_, cleared)| cleared < upto);
         }
+        let has_entries = self.within(range).next().is_some();
+        has_entries || !self.range_floors(range).is_empty()
     }
 
     /// Returns the version up to which a missing key counts as deleted.
@@ -395,21 +413,25 @@ impl Shard {
 
     /// Returns the floors and promises that go with `range` to its next owner, ascending.
     pub fn range_floors(&self, range: TokenRange) -> Vec<RangeFloor> {
-        let pieces = self
-            .pieces(range)
-            .map(|piece| RangeFloor { promised: piece.promised.max(piece.floor), ..piece });
-        pieces.filter(|piece| piece.promised > Version::ZERO).collect()
+        let mut floors = Vec::new();
+        for piece in self.pieces(range) {
+            let promised = piece.promised.max(piece.floor);
+            if promised > Version::ZERO {
+                floors.push(RangeFloor { promised, ..piece });
+            }
+        }
+        floors
     }
 
     /// Raises the floor of `range`, in O(keys of the shard).
     pub fn raise_floor(&mut self, range: TokenRange, floor: Version) {
         // The floor determines which entries are droppable, so recount the candidates.
-        let affected = self.collect(range, |slot| slot.is_dead(Time::NEVER));
-        for (key, slot) in &affected {
+        let candidates = self.collect(range, Slot::is_gc_candidate);
+        for (key, slot) in &candidates {
             self.count(key, *slot, u64::wrapping_sub);
         }
         self.floors.raise(range, floor);
-        for (key, slot) in &affected {
+        for (key, slot) in &candidates {
             self.count(key, *slot, u64::wrapping_add);
         }
     }

@@ -57,6 +57,7 @@ mod recovery;
 mod rescan;
 mod segments;
 
+use std::collections::BTreeMap;
 use std::{fmt, io, mem};
 
 use super::disk::{Disk, DiskFile};
@@ -129,11 +130,9 @@ impl Wal {
         let (closed, end, report) = recovery::recover(&*disk, &identity, &options, replay)?;
         let segment = end.segment.clone();
         let last_sequence = end.last_sequence;
-        let all = closed
-            .into_iter()
-            .chain([segment.clone()])
-            .map(|segment| (segment.ordinal, segment))
-            .collect();
+        let mut all: BTreeMap<u32, Segment> =
+            closed.into_iter().map(|segment| (segment.ordinal, segment)).collect();
+        all.insert(segment.ordinal, segment.clone());
 
         let failure = match &report.failure {
             Some(failure) => OnceLock::from(failure.clone()),
@@ -262,8 +261,8 @@ impl Wal {
     /// Runs the periodic fsync if it is due at `now`, or if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);
-        let interval = last..last.saturating_add(SYNC_INTERVAL.as_micros());
-        if self.options.sync != SyncPolicy::Interval || interval.contains(&now.0) {
+        let is_due = now < Time(last) || now >= Time(last) + SYNC_INTERVAL;
+        if self.options.sync != SyncPolicy::Interval || !is_due {
             return self.check();
         }
 
@@ -290,21 +289,27 @@ impl Wal {
         self.options.sync == SyncPolicy::Always
     }
 
+    /// Returns the position up to which records have been written to the OS.
+    #[inline]
+    fn written(&self) -> WalPosition {
+        WalPosition(self.written.load(Ordering::Acquire))
+    }
+
+    /// Returns the position up to which writes may be acknowledged.
     fn committed(&self) -> WalPosition {
         let position = if self.syncs_on_commit() { &self.synced } else { &self.written };
         WalPosition(position.load(Ordering::Acquire))
     }
 
-    fn write_staged(&self, WalWriter { end, spare }: &mut WalWriter) -> Result<(), StorageError> {
+    fn write_staged(&self, writer: &mut WalWriter) -> Result<(), StorageError> {
         self.check()?;
+        let WalWriter { end, spare } = writer;
 
         // The lock is held only for the swap, so that other threads can stage records during the
         // I/O.
         let mut staging = lock(&self.staging);
-        let batch = mem::replace(
-            &mut staging.batch,
-            StagedBatch { bytes: mem::take(spare), rolls: Vec::new() },
-        );
+        let empty_batch = StagedBatch { bytes: mem::take(spare), rolls: Vec::new() };
+        let batch = mem::replace(&mut staging.batch, empty_batch);
         let last_sequence = staging.last_sequence;
         drop(staging);
 
@@ -363,13 +368,14 @@ impl Wal {
 
         end.file =
             next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
-        let closed = mem::replace(&mut end.segment, next).header.first_sequence;
+        let previous = end.segment.header.first_sequence;
+        end.segment = next;
         lock(&self.segments).insert(&end.segment, &end.file);
 
         // Write the marker last: if it named a segment that a crash lost, recovery would reject the
         // WAL.
         let newest = end.segment.header.first_sequence;
-        files::mark_newest(&*self.disk, &self.identity.directory, newest, &[closed])
+        files::mark_newest(&*self.disk, &self.identity.directory, newest, &[previous])
             .map_err(|error| self.fail(error))
     }
 
@@ -529,8 +535,17 @@ impl fmt::Display for Location {
 pub struct WalPosition(u64);
 
 impl WalPosition {
+    /// Packs a segment's ordinal and an offset into one word, so that it fits an atomic.
     fn new(segment: u32, offset: u32) -> WalPosition {
         WalPosition(u64::from(segment) << 32 | u64::from(offset))
+    }
+
+    fn segment(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
+    fn offset(self) -> u32 {
+        self.0 as u32
     }
 }
 

@@ -49,14 +49,9 @@ pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
 /// them.
 pub fn word(bytes: &[u8]) -> String {
     let is_special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ';');
-    match plain_text(bytes, false) {
-        Some(text)
-            if !text.is_empty() && !text.starts_with(['#', '-']) && !text.contains(is_special) =>
-        {
-            text.to_owned()
-        }
-        _ => quoted(bytes),
-    }
+    let Some(text) = plain_text(bytes, false) else { return quoted(bytes) };
+    let needs_quotes = text.is_empty() || text.starts_with(['#', '-']) || text.contains(is_special);
+    if needs_quotes { quoted(bytes) } else { text.to_owned() }
 }
 
 /// Returns `bytes` in double quotes, as the prompt reads them.
@@ -67,10 +62,10 @@ pub fn quoted(bytes: &[u8]) -> String {
 /// Returns the beginning of `bytes`, escaped, for a message that has to fit on a line.
 pub fn abbreviated(bytes: &[u8]) -> String {
     // A character has at most four bytes, so the rest of a long input need not be escaped.
-    let mut text = escaped(bytes.get(..4 * (MAX_SHOWN + 1)).unwrap_or(bytes));
-    let mut rest = text.chars();
-    if rest.nth(MAX_SHOWN - 1).is_some() && !rest.as_str().is_empty() {
-        text.truncate(text.len() - rest.as_str().len());
+    let prefix_len = bytes.len().min(4 * (MAX_SHOWN + 1));
+    let mut text = escaped(&bytes[..prefix_len]);
+    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
+        text.truncate(end);
         text.push('…');
     }
     text
@@ -99,21 +94,36 @@ fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
     let mut rest = text;
     while let Some(at) = skip_printable_ascii(rest.as_bytes()) {
-        rest = rest[at..].strip_prefix(|c| !is_unsafe(c) || (allows_line_ends && c == '\n'))?;
+        // Only a character outside printable ASCII needs a closer look.
+        let c = rest[at..].chars().next()?;
+        let is_allowed_line_end = allows_line_ends && c == '\n';
+        if is_unsafe(c) && !is_allowed_line_end {
+            return None;
+        }
+        rest = &rest[at + c.len_utf8()..];
     }
     Some(text)
 }
 
-/// Returns the index of the first byte that is not printable ASCII. It tests eight bytes at once.
+/// Returns the index of the first byte that is not printable ASCII.
 fn skip_printable_ascii(bytes: &[u8]) -> Option<usize> {
-    let are_printable = |chunk: &&[u8; 8]| {
-        let [word, spaces, ones, high_bits] =
-            [**chunk, [b' '; 8], [1; 8], [0x80; 8]].map(u64::from_ne_bytes);
-        // Subtracting sets the high bit for bytes below a space; adding sets it for DEL.
-        (word | word.wrapping_sub(spaces) | word.wrapping_add(ones)) & high_bits == 0
-    };
-    let skipped = 8 * bytes.as_chunks().0.iter().take_while(are_printable).count();
-    bytes[skipped..].iter().position(|byte| !(b' '..=b'~').contains(byte)).map(|at| skipped + at)
+    // Skip eight bytes at a time, then search the rest byte by byte.
+    let (chunks, _) = bytes.as_chunks::<8>();
+    let start = 8 * chunks.iter().take_while(|chunk| is_printable_ascii(**chunk)).count();
+    let at = bytes[start..].iter().position(|byte| !(b' '..=b'~').contains(byte))?;
+    Some(start + at)
+}
+
+/// Returns `true` if all eight bytes are printable ASCII. It tests them at once, as one word.
+fn is_printable_ascii(chunk: [u8; 8]) -> bool {
+    const SPACES: u64 = u64::from_ne_bytes([b' '; 8]);
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    const HIGH_BITS: u64 = u64::from_ne_bytes([0x80; 8]);
+
+    // A byte outside ASCII has its high bit set. Subtracting a space sets that bit for a byte below
+    // the space, and adding one sets it for DEL.
+    let word = u64::from_ne_bytes(chunk);
+    (word | word.wrapping_sub(SPACES) | word.wrapping_add(ONES)) & HIGH_BITS == 0
 }
 
 /// Escapes the unsafe characters, and puts a backslash before each of `special`.
@@ -147,24 +157,35 @@ const MAX_SHOWN: usize = 64;
 ///
 /// Inside single quotes the only escape is `\'`.
 pub fn unquote(quote: u8, mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let hex = |digit: &u8| char::from(*digit).to_digit(16).map(|value| value as u8);
+    let is_double = quote == b'"';
     let mut word = Vec::new();
     loop {
-        let (byte, length) = match rest {
+        match rest {
+            [] => return None,
             [byte, after @ ..] if *byte == quote => return Some((word, after)),
-            [b'\\', b'x', high, low, ..]
-                if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
+            [b'\\', b'x', high, low, after @ ..]
+                if is_double && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
-                (hex(high)? << 4 | hex(low)?, 4)
+                word.push(hex_digit(*high)? << 4 | hex_digit(*low)?);
+                rest = after;
             }
-            [b'\\', escaped, ..] if quote == b'"' || *escaped == quote => (unescape(*escaped), 2),
-            _ => (*rest.first()?, 1),
-        };
-        word.push(byte);
-        rest = &rest[length..];
+            [b'\\', byte, after @ ..] if is_double || *byte == quote => {
+                word.push(unescape(*byte));
+                rest = after;
+            }
+            [byte, after @ ..] => {
+                word.push(*byte);
+                rest = after;
+            }
+        }
     }
 }
 
+fn hex_digit(digit: u8) -> Option<u8> {
+    char::from(digit).to_digit(16).map(|value| value as u8)
+}
+
+/// Returns the byte that a backslash followed by `byte` stands for.
 fn unescape(byte: u8) -> u8 {
     match byte {
         b'n' => b'\n',

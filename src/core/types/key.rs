@@ -68,8 +68,14 @@ impl Key {
     pub(crate) fn decode(kind: u8, bytes: &[u8]) -> Option<Key> {
         let key = match kind & !BALLOT {
             0 => Key::new(bytes).ok()?,
-            RECORD => Some(Key::record(TransactionId::parse(bytes)?))
-                .filter(|key| key.bytes() == bytes)?,
+            RECORD => {
+                let key = Key::record(TransactionId::parse(bytes)?);
+                // Other spellings of the id, such as one with leading zeros, are invalid.
+                if key.bytes() != bytes {
+                    return None;
+                }
+                key
+            }
             _ => return None,
         };
         Some(if kind & BALLOT == 0 { key } else { key.ballot() })
@@ -175,12 +181,12 @@ enum KeyBytes {
 impl KeyBytes {
     #[inline]
     fn new(bytes: &[u8]) -> KeyBytes {
-        let mut short = [0; SHORT_LEN];
-        let Some(start) = short.get_mut(..bytes.len()) else {
+        if bytes.len() > SHORT_LEN {
             return KeyBytes::Long { kind: 0, bytes: bytes.into() };
-        };
-        start.copy_from_slice(bytes);
-        KeyBytes::Short { length: bytes.len() as u8, bytes: short }
+        }
+        let mut buffer = [0; SHORT_LEN];
+        buffer[..bytes.len()].copy_from_slice(bytes);
+        KeyBytes::Short { length: bytes.len() as u8, bytes: buffer }
     }
 
     #[inline]

@@ -89,7 +89,7 @@ pub fn check_label(label: &str) -> Result<(), LimitError> {
     let is_valid = label.starts_with(|c: char| c.is_ascii_alphanumeric())
         && label.len() <= 63
         && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-        && !RESERVED.iter().any(|name| label.eq_ignore_ascii_case(name));
+        && !RESERVED.iter().any(|file_name| label.eq_ignore_ascii_case(file_name));
     if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
 }
 
@@ -107,7 +107,7 @@ pub fn check_new_label(label: &str) -> Result<(), LimitError> {
     let stem = label.split('.').next().unwrap_or(label).to_ascii_uppercase();
     let is_device = match stem.as_bytes() {
         [port @ .., b'1'..=b'9'] => matches!(port, b"COM" | b"LPT"),
-        name => matches!(name, b"AUX" | b"CON" | b"NUL" | b"PRN"),
+        other => matches!(other, b"AUX" | b"CON" | b"NUL" | b"PRN"),
     };
     if is_device || label.ends_with('.') {
         return Err(LimitError::UnportableLabel { label: label.to_owned() });

@@ -29,8 +29,11 @@ impl RngStreams {
     /// Returns a new generator for one event. `facts` distinguish it from other events of the same
     /// `kind`.
     pub fn for_event(&self, kind: &str, facts: &[u64]) -> Rng {
-        let mix = |hash, fact: &u64| xxh3_64_with_seed(&fact.to_le_bytes(), hash);
-        Rng::from_seed(facts.iter().fold(self.number(kind), mix))
+        let mut seed = self.number(kind);
+        for fact in facts {
+            seed = xxh3_64_with_seed(&fact.to_le_bytes(), seed);
+        }
+        Rng::from_seed(seed)
     }
 
     /// Returns a fixed number for `purpose`, such as an identity.
@@ -68,13 +71,13 @@ impl Rng {
             return 0;
         }
 
-        // Of all 2^64 draws, 2^64 mod `bound` are rejected. Otherwise some results would be more
-        // likely than others.
-        let unfair = bound.wrapping_neg() % bound;
+        // The upper half of a draw times `bound` is in `0..bound`. Of all 2^64 draws, 2^64 mod
+        // `bound` are rejected, because otherwise some results would be more likely than others.
+        let threshold = bound.wrapping_neg() % bound;
         loop {
-            let wide = u128::from(self.next_u64()) * u128::from(bound);
-            if wide as u64 >= unfair {
-                return (wide >> 64) as u64;
+            let product = u128::from(self.next_u64()) * u128::from(bound);
+            if product as u64 >= threshold {
+                return (product >> 64) as u64;
             }
         }
     }

@@ -71,25 +71,25 @@ mod swap {
     /// An [`arc_swap::ArcSwap`] with a scheduling point before each operation.
     #[derive(Debug)]
     pub(crate) struct ArcSwap<T> {
-        held: arc_swap::ArcSwap<T>,
+        inner: arc_swap::ArcSwap<T>,
         /// Loaded only to make a scheduling point.
         point: AtomicBool,
     }
 
     impl<T> From<Arc<T>> for ArcSwap<T> {
-        fn from(held: Arc<T>) -> ArcSwap<T> {
-            ArcSwap { held: arc_swap::ArcSwap::from(held), point: AtomicBool::new(false) }
+        fn from(value: Arc<T>) -> ArcSwap<T> {
+            ArcSwap { inner: arc_swap::ArcSwap::from(value), point: AtomicBool::new(false) }
         }
     }
 
     impl<T> ArcSwap<T> {
-        pub(crate) fn from_pointee(held: T) -> ArcSwap<T> {
-            ArcSwap::from(Arc::new(held))
+        pub(crate) fn from_pointee(value: T) -> ArcSwap<T> {
+            ArcSwap::from(Arc::new(value))
         }
 
         pub(crate) fn load(&self) -> Guard<Arc<T>> {
             self.point.load(Ordering::SeqCst);
-            self.held.load()
+            self.inner.load()
         }
 
         pub(crate) fn load_full(&self) -> Arc<T> {
@@ -98,7 +98,7 @@ mod swap {
 
         pub(crate) fn store(&self, next: Arc<T>) {
             self.point.load(Ordering::SeqCst);
-            self.held.store(next);
+            self.inner.store(next);
         }
 
         pub(crate) fn rcu<R: Into<Arc<T>>>(&self, mut change: impl FnMut(&Arc<T>) -> R) -> Arc<T> {
@@ -106,7 +106,7 @@ mod swap {
                 let before = self.load();
                 let next = change(&before).into();
                 self.point.load(Ordering::SeqCst);
-                let found = Guard::into_inner(self.held.compare_and_swap(&*before, next));
+                let found = Guard::into_inner(self.inner.compare_and_swap(&*before, next));
                 if Arc::ptr_eq(&found, &before) {
                     return found;
                 }

@@ -57,8 +57,11 @@ impl KeyWrite {
 
     /// Returns the time at which the value expires, if it is written at `now`.
     pub fn expires(&self, now: Time) -> Option<Time> {
+        let is_delete = self.value.is_none();
+        if is_delete {
+            return None;
+        }
         match self.expiry {
-            _ if self.value.is_none() => None,
             Expiry::Never => None,
             Expiry::After(ttl) => Some(now + ttl),
             Expiry::At(time) => Some(time),
@@ -90,12 +93,20 @@ impl Transaction {
     /// record, plus one per thousand keys.
     pub fn timeout(&self, timeout: Duration) -> Duration {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();
+        let mut timeouts = 1 + keys as u64 / 1_000;
         // A multi-key transaction that writes takes eleven round trips; other requests take about
         // five at most.
-        let mut named = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
-        let needs_record =
-            self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
-        timeout * (1 + u64::from(needs_record) + keys as u64 / 1_000)
+        if self.needs_record() {
+            timeouts += 1;
+        }
+        timeout * timeouts
+    }
+
+    /// Returns `true` if the transaction writes, and names more than one key.
+    fn needs_record(&self) -> bool {
+        let Some(written_key) = self.writes.keys().next() else { return false };
+        let mut keys = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
+        keys.any(|key| key != written_key)
     }
 
     /// Checks the transaction's size, and that no value exceeds `max_value` bytes.
@@ -104,15 +115,16 @@ impl Transaction {
     /// E131 if it names more than 100,000 keys, its written keys exceed 8 MiB in total, or a value
     /// is too large.
     pub fn check_limits(&self, max_value: usize) -> Result<(), LimitError> {
-        Transaction::check_size(self.keys().len().max(self.reads.len()), self.writes.keys())?;
-        let len = self
-            .writes
-            .values()
-            .flat_map(|write| &write.value)
-            .map(|value| value.len())
-            .max()
-            .unwrap_or(0);
-        if len > max_value { Err(LimitError::Value { len, max: max_value }) } else { Ok(()) }
+        // `reads` may repeat a key, so it can be longer than the set of distinct keys.
+        let keys = self.keys().len().max(self.reads.len());
+        Transaction::check_size(keys, self.writes.keys())?;
+
+        let values = self.writes.values().filter_map(|write| write.value.as_ref());
+        let longest = values.map(|value| value.len()).max().unwrap_or(0);
+        if longest > max_value {
+            return Err(LimitError::Value { len: longest, max: max_value });
+        }
+        Ok(())
     }
 
     /// Checks the size of a transaction that names `keys` keys, and writes the keys `written`.
@@ -153,8 +165,8 @@ impl TransactionDraft {
     /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the
     /// value read.
     pub fn get(&self, key: &Key) -> KeyWrite {
-        if let Some(written) = self.transaction.writes.get(key) {
-            return written.clone();
+        if let Some(write) = self.transaction.writes.get(key) {
+            return write.clone();
         }
         let Some(entry) = self.seen.get(key) else { return KeyWrite::DELETE };
         KeyWrite {
@@ -174,17 +186,19 @@ impl TransactionDraft {
         let old = self.get(key);
         // A value that the transaction has written has no version yet.
         let version = match self.seen.get(key) {
-            Some(seen) if !self.transaction.writes.contains_key(key) => seen.version,
+            Some(entry) if !self.transaction.writes.contains_key(key) => entry.version,
             _ => Version::ZERO,
         };
         let entry = Entry::new(old.value.clone(), version, None);
 
         let (value, _) = change.apply(Some(&entry), Time(0), None)?;
-        Ok(match (change, value) {
-            (KeyChange::Increment(_), value) if old.value.is_some() => KeyWrite { value, ..old },
-            (_, Some(value)) => KeyWrite::put(value, ttl),
-            (_, None) => KeyWrite::DELETE,
-        })
+        if matches!(change, KeyChange::Increment(_)) && old.value.is_some() {
+            return Ok(KeyWrite { value, expiry: old.expiry });
+        }
+        match value {
+            Some(value) => Ok(KeyWrite::put(value, ttl)),
+            None => Ok(KeyWrite::DELETE),
+        }
     }
 
     /// Records the result of a read and its expiry time. The commit fails if the key changes in the
@@ -225,23 +239,27 @@ impl IntentChange {
     /// value gets a new id.
     pub(crate) fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
-        let with_intent =
-            |intent| Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() };
-        match (self, old.intent()) {
-            (IntentChange::Place(intent), None) => Some(with_intent(Some(intent.clone()))),
-            (&IntentChange::Resolve { transaction, is_committed }, Some(own))
-                if own.transaction == transaction =>
-            {
-                if !is_committed {
-                    return Some(with_intent(None));
+        let intent = match self {
+            IntentChange::Place(_) if old.intent().is_some() => return None,
+            IntentChange::Place(intent) => Some(intent.clone()),
+            IntentChange::Resolve { transaction, is_committed } => {
+                let intent = old.intent()?;
+                if intent.transaction != *transaction {
+                    return None;
                 }
-
-                // The commit turns the intent into the key's value.
-                let lineage = Some(lineage.followed_by(version));
-                Some(Entry { value: own.value.clone(), version, expires: own.expires, lineage })
+                // A commit turns the intent into the key's value. An abort only removes it.
+                if *is_committed {
+                    return Some(Entry {
+                        value: intent.value.clone(),
+                        version,
+                        expires: intent.expires,
+                        lineage: Some(lineage.followed_by(version)),
+                    });
+                }
+                None
             }
-            _ => None,
-        }
+        };
+        Some(Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() })
     }
 }
 

@@ -148,12 +148,14 @@ impl Lineage {
 
     /// Returns the intent.
     pub(crate) fn intent(&self) -> Option<&Intent> {
-        self.0.1.as_ref()
+        let (_, intent) = &*self.0;
+        intent.as_ref()
     }
 
     /// Returns the ids, newest first.
     pub fn ids(&self) -> &[Version] {
-        &self.0.0
+        let (ids, _) = &*self.0;
+        ids
     }
 
     /// Returns `true` if the history goes back at least to `id`.
@@ -165,9 +167,11 @@ impl Lineage {
 impl TryFrom<LineageParts> for Lineage {
     type Error = &'static str;
 
-    fn try_from(parts: LineageParts) -> Result<Lineage, &'static str> {
-        let is_valid = (1..=Lineage::MAX_LEN).contains(&parts.0.len());
-        if is_valid { Ok(Lineage(Arc::new(parts))) } else { Err("not 1 to 8 ids") }
+    fn try_from((ids, intent): LineageParts) -> Result<Lineage, &'static str> {
+        if ids.is_empty() || ids.len() > Lineage::MAX_LEN {
+            return Err("not 1 to 8 ids");
+        }
+        Ok(Lineage(Arc::new((ids, intent))))
     }
 }
 

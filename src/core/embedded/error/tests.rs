@@ -141,7 +141,7 @@ fn disks() -> Vec<Error> {
     let failing = |fail: &dyn Fn(&FaultyDisk), call: &dyn Fn(&KeyValueStore) -> Error| {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let options = StoreSettings {
-            tokens: 8,
+            vnodes: 8,
             cache: CacheLimit::Entries(0),
             sync: SyncPolicy::Always,
             ..StoreSettings::default()

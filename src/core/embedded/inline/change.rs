@@ -16,7 +16,7 @@ use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
 /// The number of consecutive waits without a reply after which a change is stuck: twice its
 /// silence timeout. In-process replicas reply immediately, so only a failed WAL can cause this.
-const MAX_FRUITLESS_WAITS: u32 = 100;
+const MAX_IDLE_WAITS: u32 = 100;
 
 impl InlineDriver {
     /// Runs a ring change to completion. A joining node must have been inserted.
@@ -32,8 +32,9 @@ impl InlineDriver {
         mut on_progress: impl FnMut(&RingChange),
     ) -> Result<ChangeOutcome, NodeId> {
         let mut round = CommitRound::new(self);
-        let mut fruitless = 0;
-        let mut silent = None;
+        // The waits since the last successful reply, and the last node that refused a request.
+        let mut idle_waits = 0;
+        let mut failed_node = None;
         loop {
             // The requests are collected first, so that they can be delivered in parallel.
             let mut requests = Vec::new();
@@ -43,11 +44,12 @@ impl InlineDriver {
                 step = change.poll();
             }
 
-            let mut is_answered = false;
+            // Deliver them, and pass on the replies that need no commit.
+            let mut has_replies = false;
             for (to, id, staged) in self.deliver_all(requests, &mut round) {
                 if let Some(reply) = round.take(id, to, staged) {
-                    is_answered = true;
-                    fruitless = 0;
+                    has_replies = true;
+                    idle_waits = 0;
                     change.on_reply(to, id, Ok(reply));
                 }
             }
@@ -62,20 +64,21 @@ impl InlineDriver {
                 // The loop above has taken every request.
                 ChangeStep::Send { .. } => {}
                 // The new replies may end the wait, so the change is polled again first.
-                ChangeStep::Wait if is_answered => {}
+                ChangeStep::Wait if has_replies => {}
                 // No reply is waiting for a commit, so none will arrive. Skip to the change's next
                 // timer.
                 ChangeStep::Wait if round.is_empty() => {
-                    fruitless += 1;
+                    idle_waits += 1;
                     change.on_time(change.wake_at(), |_| true);
                     round.refresh();
                 }
+                // Commit the WALs, which releases the held replies.
                 ChangeStep::Wait => {
                     round.commit(|id, from, answer| {
                         if answer.is_ok() {
-                            fruitless = 0;
+                            idle_waits = 0;
                         } else {
-                            silent = Some(from);
+                            failed_node = Some(from);
                         }
                         change.on_reply(from, id, answer);
                     });
@@ -84,8 +87,8 @@ impl InlineDriver {
                 }
             }
 
-            if fruitless > MAX_FRUITLESS_WAITS
-                && let Some(node) = silent
+            if idle_waits > MAX_IDLE_WAITS
+                && let Some(node) = failed_node
             {
                 return Err(node);
             }
@@ -123,7 +126,7 @@ impl InlineDriver {
             let mut replies = work();
             for other in others {
                 match other.join() {
-                    Ok(theirs) => replies.extend(theirs),
+                    Ok(other_replies) => replies.extend(other_replies),
                     Err(panic) => resume_unwind(panic),
                 }
             }
@@ -144,13 +147,13 @@ impl InlineDriver {
             round.send((), node, self.clock.now(), &request);
         }
 
-        let mut behind: Vec<NodeId> = Vec::new();
+        let mut failed_nodes: Vec<NodeId> = Vec::new();
         round.commit(|(), node, answer| {
             if answer.is_err() {
-                behind.push(node);
+                failed_nodes.push(node);
             }
         });
-        match behind.first() {
+        match failed_nodes.first() {
             Some(&node) => Err(node),
             None => Ok(()),
         }

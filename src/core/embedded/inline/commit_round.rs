@@ -16,9 +16,9 @@ pub struct CommitRound<'a, T> {
     /// The reachable replicas, which this guard keeps alive.
     pub nodes: Guard<Arc<NodeTable>>,
     /// The earlier values of `nodes`: a node that has left since may have a reply held back here.
-    earlier: Vec<Guard<Arc<NodeTable>>>,
+    old_tables: Vec<Guard<Arc<NodeTable>>>,
     /// The replies that are held back, with their tags and senders.
-    held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
+    held_replies: Vec<(T, NodeId, Result<Reply, Refusal>)>,
     /// Each touched WAL, and how far it must be committed. There are few, so a linear search
     /// suffices.
     wals: Vec<(NodeId, Durability)>,
@@ -29,8 +29,8 @@ impl<'a, T> CommitRound<'a, T> {
         CommitRound {
             driver,
             nodes: driver.nodes(),
-            earlier: Vec::new(),
-            held: Vec::new(),
+            old_tables: Vec::new(),
+            held_replies: Vec::new(),
             wals: Vec::new(),
         }
     }
@@ -39,7 +39,7 @@ impl<'a, T> CommitRound<'a, T> {
     pub fn refresh(&mut self) {
         let before = mem::replace(&mut self.nodes, self.driver.nodes());
         if !self.is_empty() {
-            self.earlier.push(before);
+            self.old_tables.push(before);
         }
     }
 
@@ -81,41 +81,45 @@ impl<'a, T> CommitRound<'a, T> {
             }
             Err(refusal) => Err(refusal),
         };
-        self.held.push((tag, from, answer));
+        self.held_replies.push((tag, from, answer));
         None
     }
 
     fn commit_later(&mut self, from: NodeId, durability: Durability) {
         match self.wals.iter_mut().find(|(node, _)| *node == from) {
-            Some((_, deepest)) => *deepest = durability.max(*deepest),
+            Some((_, highest)) => *highest = durability.max(*highest),
             None => self.wals.push((from, durability)),
         }
     }
 
     /// Returns true if no reply is held back.
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.held_replies.is_empty()
     }
 
     /// Commits every touched WAL, then passes on every reply. A reply from a WAL that failed
     /// becomes a refusal.
     pub fn commit(&mut self, mut on_answer: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
         let mut failed: Vec<(NodeId, Refusal)> = Vec::new();
-        let replica =
-            |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
+        let find_replica = |node| {
+            iter::once(&self.nodes).chain(&self.old_tables).find_map(|nodes| nodes.get(node))
+        };
 
-        // WALs that another thread is writing come last: by then it has often written this round's
-        // records too.
+        // First commit the WALs that are free, and keep those that another thread is writing.
         self.wals.retain(|&(node, durability)| {
-            let committed = replica(node).and_then(|replica| replica.try_commit(durability));
-            let must_wait = committed.is_none();
-            if let Some(Err(refusal)) = committed {
-                failed.push((node, refusal));
+            match find_replica(node).and_then(|replica| replica.try_commit(durability)) {
+                Some(Ok(())) => false,
+                Some(Err(refusal)) => {
+                    failed.push((node, refusal));
+                    false
+                }
+                None => true,
             }
-            must_wait
         });
+
+        // Then wait for the rest. By now the other thread has often written this round's records.
         for (node, durability) in self.wals.drain(..) {
-            let committed = match replica(node) {
+            let committed = match find_replica(node) {
                 Some(replica) => replica.commit(durability),
                 None => Err(Refusal::Stopped),
             };
@@ -123,11 +127,12 @@ impl<'a, T> CommitRound<'a, T> {
                 failed.push((node, refusal));
             }
         }
+
         // Old tables keep withdrawn replicas alive, which blocks a server's removal.
-        self.earlier.clear();
+        self.old_tables.clear();
 
         // Release the replies. A replica whose commit failed must not acknowledge anything.
-        for (tag, from, answer) in self.held.drain(..) {
+        for (tag, from, answer) in self.held_replies.drain(..) {
             let failure = failed.iter().find(|(node, _)| *node == from);
             match failure {
                 Some((_, refusal)) if answer.is_ok() => on_answer(tag, from, Err(refusal.clone())),

@@ -187,11 +187,10 @@ impl InlineDriver {
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
         let topology = self.topology.load();
         let level = state.level;
-        let mut replanned = self.replan_at(operation, state, &topology, level);
-        if replanned.is_err() {
-            replanned = self.replan_at(operation, state, &topology, Level::All);
+        if self.replan_at(operation, state, &topology, level).is_ok() {
+            return;
         }
-        if let Err(no_plan) = replanned {
+        if let Err(no_plan) = self.replan_at(operation, state, &topology, Level::All) {
             // An operation that has its outcome already keeps it.
             state.outcome.get_or_insert(Err(no_plan.into()));
             state.is_over = true;
@@ -207,6 +206,7 @@ impl InlineDriver {
         level: Level,
     ) -> Result<(), NoPlan> {
         let token = operation.key().token();
+        // Only a put has a version.
         let Some(version) = state.version else {
             let (plan, repair) = topology.read_and_repair_plans(token, level)?;
             operation.replan_get(plan, repair, true);

@@ -85,7 +85,7 @@ fn live(store: &KeyValueStore) -> Expected {
 }
 
 fn options(sync: SyncPolicy) -> StoreSettings {
-    StoreSettings { tokens: 8, sync, boot: Some(1), ..StoreSettings::default() }
+    StoreSettings { vnodes: 8, sync, boot: Some(1), ..StoreSettings::default() }
 }
 
 fn store_on(disk: Arc<dyn Disk>, sync: SyncPolicy) -> KeyValueStore {

@@ -67,7 +67,7 @@ fn open_bank() -> (Machine, KeyValueStore) {
     // Without a cache, every read goes to disk.
     let (cache, sync) = (CacheLimit::Entries(0), SyncPolicy::Always);
     let settings =
-        StoreSettings { tokens: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
+        StoreSettings { vnodes: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
     let machine = Machine::new(settings, MemoryDisk::new());
     let store = machine.open().unwrap().store;
     for label in ["a", "b", "c", "d"] {

@@ -135,7 +135,7 @@ pub fn settings() -> impl Strategy<Value = StoreSettings> {
     ];
     (sync, levels, 1..=4_u8, cache, segment_bytes).prop_map(
         |(sync, (read_level, write_level), replicas, cache, segment_bytes)| StoreSettings {
-            tokens: VNODES,
+            vnodes: VNODES,
             replicas,
             cache,
             sync,

@@ -106,4 +106,8 @@ impl PlanSummary {
         let all_replicas = all_replicas(current, next);
         PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas }
     }
+
+    pub(super) fn is_majority(&self) -> bool {
+        2 * usize::from(self.needed) > self.replicas.len()
+    }
 }

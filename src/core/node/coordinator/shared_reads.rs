@@ -58,9 +58,10 @@ struct SharedRead {
     operation: OperationId,
     /// The most recent task.
     task: Option<TaskId>,
-    /// The requests that arrived before the running task started, and those that arrived later.
-    /// Some may have timed out.
+    /// The requests that arrived before the running task started, and so may use its result. Some
+    /// may have timed out.
     served: Vec<TaskId>,
+    /// The requests that arrived later, and need the next task.
     waiting: Vec<TaskId>,
     /// When the read was first outvoted since its last success or its own last ballot.
     outvoted_at: Time,
@@ -77,7 +78,7 @@ impl SharedRead {
     /// Returns how long to wait for an update that takes `round_trips`. Each defeat doubles it.
     fn max_wait(&self, round_trips: u64) -> Duration {
         let backoff = 1 << self.defeats.min(MAX_DOUBLINGS);
-        (self.round_trip * round_trips).max(MIN_PATIENCE) * backoff
+        (self.round_trip * round_trips).max(MIN_WAIT) * backoff
     }
 }
 
@@ -97,6 +98,8 @@ impl SharedReads {
     ) -> Operation {
         local.emit(NodeEvent::Blocked(task.operation()));
         let id = read_id(&task.request);
+
+        // Join the key's shared read, or begin one.
         let SharedReads { reads, timers } = self;
         if let Some(read) = reads.get_mut(&id) {
             read.waiting.push(task.id);
@@ -140,6 +143,9 @@ impl SharedReads {
             && let Some((_, id)) = self.timers.pop_first()
         {
             let Some(read) = self.reads.get_mut(&id) else { continue };
+
+            // The new get serves all requests that are still waiting, and is traced under the
+            // oldest.
             read.served.append(&mut read.waiting);
             read.served.retain(|task| tasks.contains(*task));
             if let Some(&first) = read.served.first()
@@ -195,7 +201,9 @@ impl SharedReads {
             return false;
         }
 
-        self.timers.insert((now.monotonic + waited.clamp(FIRST_PAUSE, MAX_PAUSE), id));
+        // Pausing for as long as the read has waited so far doubles each pause.
+        let pause = waited.clamp(FIRST_PAUSE, MAX_PAUSE);
+        self.timers.insert((now.monotonic + pause, id));
         true
     }
 
@@ -228,7 +236,9 @@ impl SharedReads {
         let id = read_id(&task.request);
         let Some(read) = self.reads.get_mut(&id) else { return };
         read.task = None;
-        if read.served.iter().chain(&read.waiting).any(|task| tasks.contains(*task)) {
+
+        let mut requests = read.served.iter().chain(&read.waiting);
+        if requests.any(|request| tasks.contains(*request)) {
             read.outvoted_at = now.monotonic;
             self.timers.insert((now.monotonic + FIRST_PAUSE, id));
         } else {
@@ -254,7 +264,7 @@ const FIRST_PAUSE: Duration = Duration::MILLISECOND;
 const MAX_PAUSE: Duration = Duration::from_millis(16);
 /// The minimum wait for an update. Its prepare needs an fsync, which may take far longer than a
 /// get.
-const MIN_PATIENCE: Duration = Duration::from_millis(50);
+const MIN_WAIT: Duration = Duration::from_millis(50);
 /// Caps the backoff at 64 times the initial wait.
 const MAX_DOUBLINGS: u32 = 6;
 /// A get and two attempts of an update take five round trips.

@@ -37,14 +37,18 @@ pub(super) struct StepId {
 /// Identifies a procedure (a transaction or its cleanup) by its purpose. At most one runs per id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProcedureId {
+    /// Commits a client's transaction, or waits for the intent that blocks its request.
     Client(OperationId),
-    /// `key` is the first key found blocked by `transaction`. An older transaction must not share a
-    /// procedure that `is_patient`, meaning that it waits before aborting the blocker.
+    /// Resolves the intents of `transaction`, which block other requests.
     Unblock {
         transaction: TransactionId,
+        /// The first key that was found blocked.
         key: Key,
-        is_patient: bool,
+        /// Set if the procedure waits before it aborts `transaction`. An older transaction must not
+        /// wait, so it cannot share such a procedure.
+        waits_before_abort: bool,
     },
+    /// Sweeps, or finishes a commit's remaining work.
     Background,
 }
 
@@ -188,9 +192,9 @@ impl Task {
         // The clock may not have seen the key's local version, because streamed entries bypass it.
         let store = local.replica.store();
         if let Ok(lookup) = store.version(store.epoch(), self.key())
-            && let Some(own) = lookup.found
+            && let Some(local_version) = lookup.found
         {
-            local.clock.observe(now.wall, own);
+            local.clock.observe(now.wall, local_version);
         }
 
         let version = local.clock.next_above(now.wall, above);
@@ -263,10 +267,14 @@ impl Task {
     ) {
         // A ballot below the local replica's would only waste a round trip.
         let store = local.replica.store();
-        let own = store.version(store.epoch(), self.key()).ok().and_then(|lookup| lookup.found);
-        let known = own.unwrap_or(Version::ZERO).max(store.key_ballot(self.key()));
-        let cleared = local.replica.topology().record().cleared_before;
-        let ballot = local.clock.next_above(now.wall, above.max(known).max(cleared));
+        let local_version = match store.version(store.epoch(), self.key()) {
+            Ok(lookup) => lookup.found.unwrap_or(Version::ZERO),
+            Err(_) => Version::ZERO,
+        };
+        let local_ballot = store.key_ballot(self.key());
+        let cleared_before = local.replica.topology().record().cleared_before;
+        let above = above.max(local_version).max(local_ballot).max(cleared_before);
+        let ballot = local.clock.next_above(now.wall, above);
 
         self.next_attempt();
         operation.prepare(self.majority_plan(local), ballot);
@@ -332,6 +340,7 @@ impl Tasks {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
+    /// Takes a task out, if it exists and `is_wanted`.
     pub(super) fn take_if(
         &mut self,
         id: TaskId,
@@ -358,10 +367,10 @@ impl Tasks {
         std::mem::take(&mut self.slots).into_values().flatten().collect()
     }
 
-    /// Stores a task until a reply arrives or the `wanted` time comes.
-    pub(super) fn park(&mut self, now: &Now, (mut task, operation): RunningTask, wanted: Time) {
+    /// Stores a task until a reply arrives or its timer fires at `wake_at`.
+    pub(super) fn park(&mut self, now: &Now, (mut task, operation): RunningTask, wake_at: Time) {
         // Wake at least a microsecond from now, so that virtual time advances.
-        let wake_at = wanted.max(now.monotonic + Duration::from_micros(1));
+        let wake_at = wake_at.max(now.monotonic + Duration::from_micros(1));
         // A timer that is already due stays: a reply in the same microsecond must not postpone it.
         if task.wake_at > now.monotonic && task.wake_at != wake_at {
             self.timers.remove(&(task.wake_at, task.id));

@@ -50,7 +50,7 @@ pub(super) struct Procedures {
     /// When the next sweep is due; `None` while the store has no intents or transaction records.
     sweep_at: Option<Time>,
     /// The intents and records that the last sweep has seen, with their versions.
-    swept: BTreeSet<(Key, Version)>,
+    last_seen: BTreeSet<(Key, Version)>,
 }
 
 #[derive(Debug)]
@@ -152,6 +152,7 @@ impl Procedures {
         self.resume_soon(now, ProcedureId::Client(operation));
     }
 
+    /// Adds a procedure that serves a client, with the level and the deadline of its `request`.
     fn add_client(
         &mut self,
         local: &Local,
@@ -196,18 +197,22 @@ impl Procedures {
     }
 
     /// Runs a procedure until it has to wait. Past its deadline every step fails immediately, so
-    /// the procedure ends. `timeout` is the result of [`Self::wait_failure`].
+    /// the procedure ends. `timeout_error` is the result of [`Self::wait_failure`].
     pub(super) fn resume(
         &mut self,
         now: &Now,
         local: &mut Local,
         id: ProcedureId,
-        timeout: Option<Box<StepFailure>>,
+        timeout_error: Option<Box<StepFailure>>,
     ) -> Next {
         let Some(mut running) = self.running.remove(&id) else { return Next::Nothing };
+
+        // End the procedure's wait, and collect the results to pass to it.
         let mut results: Vec<StepResult> =
             std::mem::take(&mut running.results).into_values().collect();
-        results.extend(timeout.map(Err));
+        if let Some(error) = timeout_error {
+            results.push(Err(error));
+        }
         running.awaited = None;
         running.tasks.clear();
 
@@ -217,11 +222,13 @@ impl Procedures {
             let above = local.replica.topology().record().cleared_before;
             let clocks = Clocks { now: now.wall, version: local.clock.next_above(now.wall, above) };
             match running.procedure.resume(clocks, std::mem::take(&mut results)) {
+                // Past the deadline, fail the steps without running them, and skip pauses.
                 Demand::Run(_, steps) if is_late => {
                     results =
                         steps.into_iter().map(|(key, _)| Err(StepFailure::too_late(key))).collect();
                 }
                 Demand::Pause(_) if is_late => {}
+
                 Demand::Run(phase, steps) => {
                     return self.begin_steps(now, local, id, running, phase, steps);
                 }
@@ -258,6 +265,7 @@ impl Procedures {
         let awaited = self.running.get(id)?.awaited.as_ref()?;
         let ProcedureId::Unblock { key, .. } = awaited else { return None };
 
+        // Find a step of the cleanup that is waiting for replicas.
         let stall = match self.running.get(awaited) {
             Some(cleanup) => cleanup.tasks.iter().flatten().copied().find_map(stall_of),
             None => None,
@@ -269,6 +277,7 @@ impl Procedures {
         Some(Box::new(StepFailure { key: stalled_key.clone(), outcome }))
     }
 
+    /// Makes the procedure wait for `steps`, and returns the request for each.
     fn begin_steps(
         &mut self,
         now: &Now,
@@ -283,6 +292,8 @@ impl Procedures {
             let round_trips = steps.first().map_or(0, |(_, step)| step.round_trips());
             local.emit(NodeEvent::Phase { operation, phase, round_trips });
         }
+
+        // The coordinator fills in the tasks once it has started them.
         let deadline = running.deadline.min(now.monotonic + running.step_timeout);
         self.running.insert(id, RunningProcedure { tasks: vec![None; steps.len()], ..running });
 
@@ -301,6 +312,7 @@ impl Procedures {
         Next::Steps(operation, requests)
     }
 
+    /// Passes the result of a finished procedure to whatever waits for it.
     fn conclude(
         &mut self,
         now: &Now,
@@ -309,15 +321,17 @@ impl Procedures {
         blocked: Option<ClientRequest>,
         conclusion: Conclusion,
     ) -> Next {
-        match (id, blocked) {
-            (ProcedureId::Background, _) => self.start_deferred(now),
-            (ProcedureId::Unblock { .. }, _) => self.release(now, id, &conclusion),
-            (ProcedureId::Client(operation), Some(request)) if conclusion.is_ok() => {
-                return Next::Retry(*operation, request);
+        match id {
+            ProcedureId::Client(operation) => {
+                if let Some(request) = blocked
+                    && conclusion.is_ok()
+                {
+                    return Next::Retry(*operation, request);
+                }
+                local.output(NodeOutput::Conclusion(*operation, Box::new(conclusion)));
             }
-            (ProcedureId::Client(operation), _) => {
-                local.output(NodeOutput::Conclusion(*operation, Box::new(conclusion)))
-            }
+            ProcedureId::Unblock { .. } => self.release(now, id, &conclusion),
+            ProcedureId::Background => self.start_deferred(now),
         }
         Next::Nothing
     }
@@ -332,9 +346,11 @@ impl Procedures {
     /// Resolves the transactions whose entries are unchanged since the last sweep. If a transaction
     /// has finished and only this node missed it, the same steps bring the node up to date.
     pub(super) fn sweep_if_due(&mut self, now: &Now, local: &Local) {
-        if self.sweep_at.take_if(|at| *at <= now.monotonic).is_none() {
+        let is_due = self.sweep_at.is_some_and(|at| at <= now.monotonic);
+        if !is_due {
             return;
         }
+        self.sweep_at = None;
         self.schedule_sweep(now, local);
 
         let store = local.replica.store();
@@ -346,10 +362,10 @@ impl Procedures {
             topology.is_replica(local.replica.id(), key.token()) && store.failure().is_none()
         });
 
-        let old = seen.intersection(&self.swept).map(|(key, _)| key);
+        let unchanged = seen.intersection(&self.last_seen).map(|(key, _)| key);
         // Safe to ignore a read error: client requests will report it.
-        let transactions = store.transactions_of(old).unwrap_or_default();
-        self.swept = seen;
+        let transactions = store.transactions_of(unchanged).unwrap_or_default();
+        self.last_seen = seen;
 
         let window = local.replica.limits().transaction_window;
         self.next_sweep = if transactions.is_empty() {
@@ -389,8 +405,9 @@ impl Procedures {
         blocker: Blocker,
     ) {
         let key = blocker.keys.first().expect("a blocker was met on a key").clone();
-        let is_patient = blocker.max_wait > Duration::ZERO;
-        let shared = ProcedureId::Unblock { transaction: blocker.transaction, key, is_patient };
+        let waits_before_abort = blocker.max_wait > Duration::ZERO;
+        let shared =
+            ProcedureId::Unblock { transaction: blocker.transaction, key, waits_before_abort };
 
         // The first procedure that the intent blocks starts the cleanup, and the others share it.
         if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
@@ -409,7 +426,8 @@ impl Procedures {
     fn release(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
         let mut released = Vec::new();
         for (id, running) in &mut self.running {
-            if running.awaited.take_if(|awaited| awaited == ended).is_some() {
+            if running.awaited.as_ref() == Some(ended) {
+                running.awaited = None;
                 running.results = Blocker::results(conclusion).into_iter().enumerate().collect();
                 self.timers.remove(&(running.deadline, id.clone()));
                 released.push(id.clone());

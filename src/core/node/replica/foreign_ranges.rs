@@ -8,31 +8,37 @@ use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
-/// Returns the ranges, ascending, that a node without foreign data drops when it goes from `known`
-/// to `next`.
-pub(super) fn dropped_ranges(node: NodeId, known: &Topology, next: &Topology) -> Vec<TokenRange> {
-    let was_copying = matches!(known.stage(), Some(Stage::Fencing | Stage::Copying));
+/// Returns the ranges, ascending, that a node without foreign data drops when it goes from
+/// `previous` to `next`.
+pub(super) fn dropped_ranges(
+    node: NodeId,
+    previous: &Topology,
+    next: &Topology,
+) -> Vec<TokenRange> {
+    let was_copying = matches!(previous.stage(), Some(Stage::Fencing | Stage::Copying));
     let is_aborted =
-        was_copying && next.stage().is_none() && known.record().members == next.record().members;
+        was_copying && next.stage().is_none() && previous.record().members == next.record().members;
     if !is_aborted {
         return Vec::new();
     }
 
-    let gains =
-        known.moves().iter().filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
+    let gains = previous
+        .moves()
+        .iter()
+        .filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
     gains.map(|moved| moved.range).collect()
 }
 
-/// Returns `true` if a node that goes from `known` to `next` may have foreign data: a change has
-/// completed in between, or the running change did not start from `known`. A node that was in no
-/// ring yet has missed nothing.
-pub(super) fn has_missed(known: &Topology, next: &Topology) -> bool {
-    if known.record().members.is_empty() {
+/// Returns `true` if a node that goes from `previous` to `next` may have foreign data: a change
+/// has completed in between, or the running change did not start from `previous`. A node that was
+/// in no ring yet has missed nothing.
+pub(super) fn has_missed(previous: &Topology, next: &Topology) -> bool {
+    if previous.record().members.is_empty() {
         return false;
     }
     match next.stage() {
-        Some(_) => known.epoch().next() < next.first_epoch(),
-        None => rings(known).any(|ring| !ring.is_empty() && ring != next.record().members),
+        Some(_) => previous.epoch().next() < next.first_epoch(),
+        None => rings(previous).any(|ring| !ring.is_empty() && ring != next.record().members),
     }
 }
 

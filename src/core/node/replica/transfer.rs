@@ -5,9 +5,9 @@
 //! *floor* is the version up to which tombstones may have been purged: a version at or below it
 //! that the replica lacks counts as deleted.
 
-use super::{Durability, Replica, Staged, check_epoch};
+use super::{Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::storage::store::{PutResult, StoreRefusal};
+use crate::storage::store::{Lookup, PutResult, StoreRefusal};
 use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
@@ -18,23 +18,37 @@ impl Replica {
         let epoch = request.epoch();
         check_epoch(epoch, self.topology_epoch())?;
 
-        let store = &self.store;
-        let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
-        match request {
-            // A replica that has lost data cannot serve full pages, and earlier comparisons with it
-            // no longer hold.
+        // A replica that has lost data cannot serve full pages, and earlier comparisons with it no
+        // longer hold.
+        let needs_intact_data = matches!(
+            request,
             Request::Page { values: true, .. }
-            | Request::Promise { .. }
-            | Request::RaiseFloor { .. }
-                if self.is_recovering() =>
-            {
-                return Err(Refusal::Recovering);
-            }
+                | Request::Promise { .. }
+                | Request::RaiseFloor { .. }
+        );
+        if needs_intact_data && self.is_recovering() {
+            return Err(Refusal::Recovering);
+        }
+
+        match request {
             Request::Page { ranges, after, values, .. } => {
-                return self.page(ranges, after.as_ref(), *values);
+                self.page(ranges, after.as_ref(), *values)
             }
-            Request::Entries { keys, .. } => return self.entries(keys),
-            Request::Floors { ranges, .. } => return Ok(self.floors(ranges)),
+            Request::Entries { keys, .. } => self.entries(keys),
+            Request::Floors { ranges, .. } => Ok(self.floors(ranges)),
+            // Fsync first, or an entry that is counted and then lost in a crash would appear to be
+            // on all replicas.
+            Request::Digest { groups, .. } => {
+                Ok(Staged::synced(Reply::Digests { digests: self.store.digests(groups, now), now }))
+            }
+            _ => self.modify(epoch, request).map(Staged::synced),
+        }
+    }
+
+    /// Applies a request of the leader that changes the store. The reply must wait for an fsync.
+    fn modify(&self, epoch: Epoch, request: &Request) -> Result<Reply, Refusal> {
+        let store = &self.store;
+        match request {
             Request::Drop { deleted, .. } => {
                 let mut dropped = 0;
                 for (key, floor) in deleted {
@@ -42,12 +56,7 @@ impl Replica {
                         dropped += 1;
                     }
                 }
-                return synced(Reply::Dropped { dropped });
-            }
-            // Fsync first, or an entry that is counted and then lost in a crash would appear to be
-            // on all replicas.
-            Request::Digest { groups, .. } => {
-                return synced(Reply::Digests { digests: store.digests(groups, now), now });
+                return Ok(Reply::Dropped { dropped });
             }
             Request::Expire { by, .. } => store.expire(epoch, *by)?,
             Request::Promise { ranges, version, .. } => {
@@ -75,9 +84,10 @@ impl Replica {
             }
             _ => unreachable!("`Replica::apply` serves the other requests"),
         }
-        synced(Reply::Done)
+        Ok(Reply::Done)
     }
 
+    /// Returns the next page of `ranges`: whole entries with `values`, otherwise only versions.
     fn page(
         &self,
         ranges: &[TokenRange],
@@ -102,11 +112,11 @@ impl Replica {
 
     fn floors(&self, ranges: &[TokenRange]) -> Staged {
         let mut floors = self.store.floors(ranges);
-        if !self.has_true_floors() {
+        if !self.has_valid_floors() {
             // The promise is at least as high as the floor. It refuses old writes, but declares no
             // key deleted.
-            for piece in &mut floors {
-                piece.floor = Version::ZERO;
+            for range in &mut floors {
+                range.floor = Version::ZERO;
             }
         }
         Staged::after(None, Reply::Page { entries: Vec::new(), more: false, floors })
@@ -114,10 +124,11 @@ impl Replica {
 
     /// Returns true if the replica has every entry that its floors cover. Those were fsynced, so
     /// they survive a power loss.
-    fn has_true_floors(&self) -> bool {
+    fn has_valid_floors(&self) -> bool {
         !self.is_recovering() || self.store.has_lost_only_unsynced()
     }
 
+    /// Stores a page of entries from another replica, after the floors of their ranges.
     pub(super) fn absorb(
         &self,
         epoch: Epoch,
@@ -135,6 +146,8 @@ impl Replica {
             }
         }
 
+        // Store the entries. The reply counts those that were applied, the user values that
+        // arrived, and the fresh ones among them, whose keys are new to this replica.
         let mut applied = 0;
         let mut arrived = 0;
         let mut bytes = 0;
@@ -143,8 +156,8 @@ impl Replica {
         let mut last_position = None;
         for (key, entry) in page {
             self.check_replica(epoch, key)?;
-            let cleared = self.as_cleared(entry);
-            let entry = cleared.as_ref().unwrap_or(entry);
+            let tombstone = self.as_cleared(entry);
+            let entry = tombstone.as_ref().unwrap_or(entry);
             let (position, is_fresh) = match self.store.absorb(epoch, key, entry) {
                 Ok(PutResult::Applied { position, known }) => {
                     applied += 1;
@@ -178,28 +191,31 @@ impl Replica {
         if floors.is_empty() {
             Ok(Staged::after(last_position, reply))
         } else {
-            Ok(Staged { reply, durability: Durability::Synced })
+            Ok(Staged::synced(reply))
         }
     }
 
+    /// Compares another replica's `versions` with the store. The reply lists the keys that this
+    /// replica lacks, and those that its floors prove deleted.
     pub(super) fn confirm(
         &self,
         epoch: Epoch,
         versions: &[(Key, Version)],
     ) -> Result<Staged, Refusal> {
         check_epoch(epoch, self.topology_epoch())?;
-        let has_true_floors = self.has_true_floors();
+        let has_valid_floors = self.has_valid_floors();
         let mut keys = Vec::new();
         let mut deleted = Vec::new();
         let mut last_position = None;
         for (key, version) in versions {
-            let lacks = self.store.lacks(epoch, key, *version)?;
+            let Lookup { found: is_missing, floor, staged } =
+                self.store.lacks(epoch, key, *version)?;
             // An entry that the reply confirms may not be committed yet, so the reply waits for it.
-            last_position = last_position.max(lacks.staged);
-            if lacks.found {
+            last_position = last_position.max(staged);
+            if is_missing {
                 keys.push(key.clone());
-            } else if *version <= lacks.floor && has_true_floors {
-                deleted.push((key.clone(), lacks.floor));
+            } else if *version <= floor && has_valid_floors {
+                deleted.push((key.clone(), floor));
             }
         }
         Ok(Staged::after(last_position, Reply::Missing { keys, deleted }))

@@ -140,7 +140,8 @@ impl Agent {
 
         // A restart may have lost pages that were not synced, so the reply from a new run must not
         // continue the stage.
-        let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
+        let earlier_run = active.runs.insert(from, run);
+        let has_restarted = earlier_run.is_some_and(|earlier_run| earlier_run != run);
         if has_restarted {
             active.machine.on_restart(from);
         } else {
@@ -195,8 +196,8 @@ impl Agent {
         // A leader that has left the ring is about to stop. A member that it restored would be left
         // without any voter, whereas an unrestored member regains its vote when it is started
         // alone.
-        let stays = record.members.iter().any(|member| member.id == self.me);
-        if stays {
+        let is_member = record.members.iter().any(|member| member.id == self.me);
+        if is_member {
             for node in live_members {
                 let task = LeaderTask::Restore(node);
                 let is_restorable = self.is_recovering(node) && self.awaited_by(node).is_empty();
@@ -237,9 +238,9 @@ impl Agent {
 
     /// Starts the next task, if this node leads and is idle.
     pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
-        let leads = self.election.is_ready_to_propose()
+        let is_leading = self.election.is_ready_to_propose()
             && self.ready_term == Some(self.election.hard_state().term);
-        if !leads || self.active.is_some() {
+        if !is_leading || self.active.is_some() {
             return;
         }
         if now >= self.backoff_until {
@@ -250,8 +251,11 @@ impl Agent {
         // Even a single node needs repairs, because only a repair purges tombstones.
         let needs_repair =
             now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
-        let repair = needs_repair.then_some(LeaderTask::Repair);
-        let Some(task) = self.next_task(now).or(repair) else { return };
+        let task = match self.next_task(now) {
+            Some(task) => task,
+            None if needs_repair => LeaderTask::Repair,
+            None => return,
+        };
 
         let topology = Arc::clone(self.election.committed());
         let machine = match task {
@@ -264,6 +268,7 @@ impl Agent {
         self.begin(now, machine, Some(task), out);
     }
 
+    /// Fires the timers of the running change, if any are due.
     pub(super) fn on_change_time(&mut self, now: Time, out: &mut AgentOutbox) {
         if let Some(active) = &mut self.active
             && active.machine.wake_at() <= now
@@ -278,12 +283,12 @@ impl Agent {
     /// Handles the election events in `out.events[first_new..]`: gaining or losing leadership, and
     /// the commit that the running change is waiting for.
     pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
-        let mut committed = None;
+        let mut committed_epoch = None;
         let mut is_deposed = false;
         for event in &out.events[first_new..] {
             match event {
                 AgentEvent::Committed(topology) => {
-                    committed = committed.max(Some(topology.epoch()))
+                    committed_epoch = committed_epoch.max(Some(topology.epoch()))
                 }
                 AgentEvent::Deposed { .. } => is_deposed = true,
                 _ => {}
@@ -291,12 +296,17 @@ impl Agent {
         }
 
         if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
-            let is_published = proposed.take_if(|epoch| Some(*epoch) == committed).is_some();
-            let is_agreed = proposed.is_none()
-                && machine.topology().epoch() == self.election.committed().epoch();
+            let is_published = proposed.is_some() && *proposed == committed_epoch;
+            if is_published {
+                *proposed = None;
+            }
+
             // Announcing a committed ring needs no agreement, so a leader that has removed itself
             // may still do that.
-            if is_deposed && !(is_agreed && machine.only_announces()) {
+            let is_committed = proposed.is_none()
+                && machine.topology().epoch() == self.election.committed().epoch();
+            let may_outlive_leadership = is_committed && machine.only_announces();
+            if is_deposed && !may_outlive_leadership {
                 self.abandon(out);
             } else if is_published {
                 machine.on_published();
@@ -379,19 +389,21 @@ impl Agent {
 
     /// Asks the voters to agree on `topology`.
     fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut AgentOutbox) {
-        let mut votes = ElectionOutbox::default();
-        let proposed = self.election.propose(now, topology, &mut votes);
-        out.append(votes);
+        let mut effects = ElectionOutbox::default();
+        let result = self.election.propose(now, topology, &mut effects);
+        out.append(effects);
+        if result.is_ok() {
+            return;
+        }
 
+        // This node cannot propose. If the change itself has removed it from the voters, the change
+        // is complete. Otherwise it is left to the next leader.
         let record = self.election.committed().record();
         let has_left_voters = record.change.is_none() && !record.voters.contains(&self.me);
-        match (proposed, self.change()) {
-            (Ok(()), _) => {}
-            // The change has removed this node, so it is complete.
-            (Err(_), Some((_, machine))) if has_left_voters => {
-                self.end(now, ChangeOutcome::Complete(machine.moved().clone()), out);
-            }
-            (Err(_), _) => self.abandon(out),
+        if has_left_voters && let Some((_, machine)) = self.change() {
+            self.end(now, ChangeOutcome::Complete(machine.moved().clone()), out);
+        } else {
+            self.abandon(out);
         }
     }
 
@@ -419,6 +431,7 @@ impl Agent {
         self.start_due_task(now, out);
     }
 
+    /// Drops the running change, if any, and reports how far it got.
     fn abandon(&mut self, out: &mut AgentOutbox) {
         if let Some(ActiveChange { id: change, machine, .. }) = self.active.take() {
             let moved = machine.moved().clone();
@@ -451,27 +464,27 @@ pub fn awaited_by(
         return Vec::new();
     }
 
-    let mut is_short = false;
-    let mut down = BTreeSet::new();
+    let mut lacks_donors = false;
+    let mut down_owners = BTreeSet::new();
     for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
-        let mut healthy = 0;
+        let mut healthy_owners = 0;
         for &owner in owners.as_slice() {
             if owner == node {
                 continue;
             }
             if !is_up(owner) {
-                down.insert(owner);
+                down_owners.insert(owner);
             } else if !is_recovering(owner) {
-                healthy += 1;
+                healthy_owners += 1;
             }
         }
 
         // It takes N - W + 1 healthy replicas to overlap every write quorum.
-        if healthy <= owners.len() - Level::Quorum.need(owners.len()) {
-            is_short = true;
+        if healthy_owners <= owners.len() - Level::Quorum.need(owners.len()) {
+            lacks_donors = true;
         }
     }
-    if is_short { down.into_iter().collect() } else { Vec::new() }
+    if lacks_donors { down_owners.into_iter().collect() } else { Vec::new() }
 }
 
 /// The delay after the last task before any of them may run again. Long enough for an election.

@@ -124,9 +124,9 @@ fn late_heartbeat_delays_conviction_within_bound() {
 fn observer_pause_does_not_raise_phi() {
     let (mut arrivals, last) = regular(100_000, 64);
     let now = last + Duration::from_millis(10_050);
-    arrivals.forgive(Duration::from_secs(10), now);
+    arrivals.discount_pause(Duration::from_secs(10), now);
     assert!((arrivals.phi(now, &OPTIONS) - 0.5 / std::f64::consts::LN_10).abs() < 1e-9);
-    arrivals.forgive(Duration::MAX, now);
+    arrivals.discount_pause(Duration::MAX, now);
     assert_eq!(arrivals.phi(now, &OPTIONS), 0.0);
 }
 

@@ -43,9 +43,9 @@ impl PendingSync {
             out.messages.push((to, message));
             return;
         }
-        self.deferred.retain(|(_, node, other)| {
-            *node != to || discriminant(other) != discriminant(&message)
-        });
+
+        let kind = discriminant(&message);
+        self.deferred.retain(|(_, node, other)| *node != to || discriminant(other) != kind);
         self.deferred.push((self.serial, to, message));
     }
 

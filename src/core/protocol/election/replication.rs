@@ -64,18 +64,18 @@ impl Election {
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
-        let mut alive = self.voters().tally();
+        let mut live_voters = self.voters().tally();
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.next_heartbeat = now + self.options.heartbeat;
 
-        for (&node, &heard) in &leadership.last_heard {
-            if now.since(heard) < self.options.shortest_timeout {
-                alive.ack(node);
+        for (&node, &heard_at) in &leadership.last_heard {
+            if now.since(heard_at) < self.options.shortest_timeout {
+                live_voters.ack(node);
             }
         }
-        alive.ack(self.me);
+        live_voters.ack(self.me);
 
-        if alive.verdict() == VoteResult::Won {
+        if live_voters.verdict() == VoteResult::Won {
             self.send_heartbeats(self.peers(), out);
         } else {
             self.step_down(out);
@@ -91,11 +91,16 @@ impl Election {
         newest: TopologyOrder,
         out: &mut ElectionOutbox,
     ) {
-        let is_voter = self.voters().contains(from);
-        let has_proposal = newest == self.newest();
-        if is_voter && let Role::Leader(leadership) = &mut self.role {
-            leadership.last_heard.insert(from, now);
-            if has_proposal { self.on_accepted(from, out) } else { self.send_proposal(from, out) }
+        if !self.voters().contains(from) {
+            return;
+        }
+        let Role::Leader(leadership) = &mut self.role else { return };
+
+        leadership.last_heard.insert(from, now);
+        if newest == self.newest() {
+            self.on_accepted(from, out);
+        } else {
+            self.send_proposal(from, out);
         }
     }
 
@@ -104,18 +109,20 @@ impl Election {
     pub(super) fn on_accepted(&mut self, voter: NodeId, out: &mut ElectionOutbox) {
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.acks.ack(voter);
-        if !leadership.is_committed && leadership.acks.verdict() == VoteResult::Won {
-            leadership.is_committed = true;
-            // Collect the peers before committing, because voters that this topology removes must
-            // be told too.
-            let peers = self.peers();
-            self.commit(out);
-            self.send_heartbeats(peers, out);
+        if leadership.is_committed || leadership.acks.verdict() != VoteResult::Won {
+            return;
+        }
+        leadership.is_committed = true;
 
-            // A leader that has removed itself from the voters leads only until the commit.
-            if !self.voters().contains(self.me) {
-                self.step_down(out);
-            }
+        // Collect the peers before committing, because voters that this topology removes must be
+        // told too.
+        let peers = self.peers();
+        self.commit(out);
+        self.send_heartbeats(peers, out);
+
+        // A leader that has removed itself from the voters leads only until the commit.
+        if !self.voters().contains(self.me) {
+            self.step_down(out);
         }
     }
 
@@ -146,8 +153,8 @@ impl Election {
     ) {
         // The term must match too: this node may have accepted another topology of that epoch from
         // an earlier leader.
-        if committed
-            .is_some_and(|epoch| self.newest() == TopologyOrder { term: self.state.term, epoch })
+        if let Some(epoch) = committed
+            && self.newest() == (TopologyOrder { term: self.state.term, epoch })
         {
             self.commit(out);
         }

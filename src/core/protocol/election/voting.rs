@@ -34,12 +34,12 @@ impl Election {
     pub(super) fn on_pre_vote(
         &mut self,
         now: Time,
-        by: NodeId,
+        from: NodeId,
         rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
         let Role::PreCandidate(votes) = &mut self.role else { return };
-        votes.ack(by);
+        votes.ack(from);
         if votes.verdict() == VoteResult::Won {
             self.campaign(now, rng, out);
         }
@@ -73,6 +73,7 @@ impl Election {
         self.state.vote.is_none_or(|vote| vote == candidate) && newest >= self.newest()
     }
 
+    /// Grants this term's vote to the candidate `to`.
     pub(super) fn vote(
         &mut self,
         now: Time,

@@ -4,7 +4,7 @@ use super::{Body, Envelope};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::types::{Key, named_enum};
+use crate::types::{Entry, Key, named_enum};
 
 named_enum! {
     /// The type of a message. The event hash covers its position in this list, so a new order
@@ -135,21 +135,10 @@ fn election_kind(message: &ElectionMessage) -> MessageKind {
 
 fn request_kind(request: &Request) -> MessageKind {
     match request {
-        Request::Put { origin: Origin::Hint, .. } => MessageKind::Hint,
-        Request::Put { origin: Origin::ReadRepair, .. } => MessageKind::WriteBack,
-        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => {
-            MessageKind::AcceptRecord
-        }
-        Request::Put { key, .. } if key.is_record() => MessageKind::PutRecord,
+        Request::Put { key, entry, origin, .. } => put_kind(key, entry, *origin),
         Request::Prepare { key, .. } if key.is_record() => MessageKind::PrepareRecord,
-        Request::Get { key, .. } if key.is_record() => MessageKind::GetRecord,
-        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => {
-            MessageKind::AcceptIntent
-        }
-        Request::Put { origin: Origin::Accept, .. } => MessageKind::Accept,
         Request::Prepare { .. } => MessageKind::Prepare,
-        Request::Put { entry, .. } if entry.value.is_none() => MessageKind::PutTombstone,
-        Request::Put { .. } => MessageKind::Put,
+        Request::Get { key, .. } if key.is_record() => MessageKind::GetRecord,
         Request::Get { .. } => MessageKind::Get,
         Request::Version { .. } => MessageKind::GetVersion,
         Request::Fence { .. } => MessageKind::Fence,
@@ -166,6 +155,19 @@ fn request_kind(request: &Request) -> MessageKind {
         Request::Expire { .. } => MessageKind::Expire,
         Request::Restored { .. } => MessageKind::Restored,
         Request::Discard { .. } => MessageKind::Discard,
+    }
+}
+
+fn put_kind(key: &Key, entry: &Entry, origin: Origin) -> MessageKind {
+    match origin {
+        Origin::Hint => MessageKind::Hint,
+        Origin::ReadRepair => MessageKind::WriteBack,
+        Origin::Accept if key.is_record() => MessageKind::AcceptRecord,
+        Origin::Accept if entry.intent().is_some() => MessageKind::AcceptIntent,
+        Origin::Accept => MessageKind::Accept,
+        Origin::Client | Origin::Unconfirmed if key.is_record() => MessageKind::PutRecord,
+        Origin::Client | Origin::Unconfirmed if entry.value.is_none() => MessageKind::PutTombstone,
+        Origin::Client | Origin::Unconfirmed => MessageKind::Put,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::types::{NodeId, Time};
 /// The number of members that get the digest in an urgent round.
 const URGENT_TARGETS: usize = 4;
 /// The maximum number of new suspects that get the digest in one round, so that they can refute.
-const MAX_ACCUSED: usize = 8;
+const MAX_NEW_SUSPECTS: usize = 8;
 
 impl Membership {
     /// Sends a digest to the new suspects, to a random member, and sometimes to a doubtful one as a
@@ -27,7 +27,7 @@ impl Membership {
         let targets = if self.urgent_rounds > 0 { URGENT_TARGETS } else { 1 };
         self.urgent_rounds = self.urgent_rounds.saturating_sub(1);
 
-        for node in self.accused.drain(..).take(MAX_ACCUSED) {
+        for node in self.new_suspects.drain(..).take(MAX_NEW_SUSPECTS) {
             out.messages.push((node, bytes.clone()));
         }
 
@@ -53,14 +53,14 @@ impl Membership {
     /// cursor.
     fn next_digest(&mut self, now: Time) -> Vec<u8> {
         let start = self.members.partition_point(|member| member.node < self.cursor);
-        let mut rest =
+        let mut members =
             self.members.iter().skip(start).filter(|member| member.is_gossiped(now, &self.options));
         self.outgoing.clear();
-        self.outgoing.extend(rest.by_ref().take(MAX_UPDATES).map(RemoteMember::update));
+        self.outgoing.extend(members.by_ref().take(MAX_UPDATES).map(RemoteMember::update));
 
         // If no member is left over, the digest covers all remaining ids, and the cursor wraps
         // around to 0.
-        let has_more = rest.next().is_some();
+        let has_more = members.next().is_some();
         let last = match self.outgoing.last() {
             Some(update) if has_more => update.node,
             _ => NodeId(u32::MAX),
@@ -92,7 +92,7 @@ impl Membership {
         updates: &[MemberUpdate],
         out: &mut MembershipOutbox,
     ) {
-        if self.own.removed || from == self.me {
+        if self.own_record.removed || from == self.me {
             return;
         }
 
@@ -100,22 +100,22 @@ impl Membership {
             && sender.record.removed
         {
             // A removed node that still gossips does not know of its removal.
-            if gossip.head.kind == GossipKind::Digest && self.own.incarnation > 0 {
+            if gossip.head.kind == GossipKind::Digest && self.own_record.incarnation > 0 {
                 let answer = self.message(GossipKind::Answer).encode(&[sender.update()]);
                 out.messages.push((from, answer));
             }
             return;
         }
 
-        self.believe(now, &gossip, updates, out);
+        self.merge_gossip(now, &gossip, updates, out);
         // The message may just have told this node of its own removal.
-        if self.own.incarnation > 0 && !self.own.removed {
+        if self.own_record.incarnation > 0 && !self.own_record.removed {
             self.reply(now, gossip, updates, out);
         }
     }
 
     /// Merges a message into this node's view, and refutes any suspicion of this node.
-    fn believe(
+    fn merge_gossip(
         &mut self,
         now: Time,
         gossip: &Gossip<'_>,
@@ -125,25 +125,26 @@ impl Membership {
         self.notice_pause(now);
         // Time that this node spent isolated does not count as the members' silence.
         if self.is_isolated(now) {
-            self.forgive(now.since(self.last_contact), now);
+            self.discount_pause(now.since(self.last_contact), now);
         }
         self.last_contact = now;
 
         self.merge(now, &[gossip.head.sender], out);
         self.merge(now, updates, out);
         for (node, label) in &gossip.labels {
-            if let Ok(at) = self.position(*node)
-                && let Some(member) = self.members.get_mut(at)
-            {
-                member.label.get_or_insert_with(|| Arc::from(*label));
+            if let Ok(index) = self.position(*node) {
+                self.members[index].label.get_or_insert_with(|| Arc::from(*label));
             }
         }
 
-        let Ok(at) = updates.binary_search_by_key(&self.me, |update| update.node) else { return };
-        let about_me = updates[at].record;
+        // The message may also have a record about this node.
+        let Ok(index) = updates.binary_search_by_key(&self.me, |update| update.node) else {
+            return;
+        };
+        let about_me = updates[index].record;
         if about_me.removed {
             self.remove(self.me, now, out);
-        } else if about_me.has_news_for(&self.own)
+        } else if about_me.has_news_for(&self.own_record)
             && about_me.incarnation >= self.wanted_incarnation
         {
             // This comes from an earlier run of this node, or from an accuser. A higher incarnation
@@ -155,18 +156,22 @@ impl Membership {
 
     /// Merges ascending updates about other members.
     fn merge(&mut self, now: Time, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
-        let mut at = 0;
+        let mut index = 0;
         for update in updates.iter().filter(|update| update.node != self.me) {
             let node = update.node;
             // Both lists are ascending, so the search continues where the last one ended.
-            at += self.members.iter().skip(at).take_while(|member| member.node < node).count();
-            if let Some(member) = self.members.get_mut(at).filter(|member| member.node == node) {
+            index +=
+                self.members.iter().skip(index).take_while(|member| member.node < node).count();
+
+            if let Some(member) = self.members.get_mut(index)
+                && member.node == node
+            {
                 if update.record.incarnation > member.record.incarnation {
-                    self.reborn += 1;
+                    self.incarnations_seen += 1;
                 }
                 out.events.extend(member.merge(update, now, &self.options));
             } else if self.members.len() < MAX_KNOWN {
-                let member = self.members.insert_mut(at, RemoteMember::new(node, now));
+                let member = self.members.insert_mut(index, RemoteMember::new(node, now));
                 // Its previous state was only assumed, so the event of this merge means nothing.
                 member.merge(update, now, &self.options);
                 if !member.record.removed {
@@ -176,7 +181,7 @@ impl Membership {
                         MemberState::Left => MembershipEvent::Left { node },
                     });
                 }
-                self.reborn += 1;
+                self.incarnations_seen += 1;
             }
         }
     }
@@ -201,23 +206,28 @@ impl Membership {
             GossipKind::Answer | GossipKind::Labels => return,
         };
 
-        let label = |node| {
-            if node == self.me { Some(&*self.label) } else { self.member(node)?.label.as_deref() }
-        };
-        reply.labels =
-            wants.iter().filter_map(|node| Some((*node, label(*node)?))).take(MAX_LABELS).collect();
+        reply.labels = wants
+            .iter()
+            .filter_map(|&node| Some((node, self.name_of(node)?)))
+            .take(MAX_LABELS)
+            .collect();
         out.messages.push((head.sender.node, reply.encode(&self.outgoing)));
     }
 
+    /// Returns the name of `node`, which may be this node, if it is known.
+    fn name_of(&self, node: NodeId) -> Option<&str> {
+        if node == self.me { Some(&self.label) } else { self.member(node)?.label.as_deref() }
+    }
+
     /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of
-    /// its sender included. Adds the members that the sender does not know at all to `unknown`,
-    /// because it needs their labels.
+    /// its sender included. Adds the members that the sender does not know at all to
+    /// `unknown_nodes`, because it needs their labels.
     fn collect_news(
         &mut self,
         now: Time,
         head: &GossipHeader,
         digest: &[MemberUpdate],
-        unknown: &mut Vec<NodeId>,
+        unknown_nodes: &mut Vec<NodeId>,
     ) {
         let sender = head.sender;
         let mut digest = digest.iter().peekable();
@@ -225,30 +235,34 @@ impl Membership {
         let covered = self.members.iter().skip(start).take_while(|member| member.node <= head.last);
         for member in covered.filter(|member| member.node != sender.node) {
             // Both lists are ascending, so one pass over the digest is enough.
-            while digest.next_if(|theirs| theirs.node < member.node).is_some() {}
-            match digest.next_if(|theirs| theirs.node == member.node) {
-                Some(theirs) if member.record.has_news_for(&theirs.record) => {}
-                None if member.is_gossiped(now, &self.options) => unknown.push(member.node),
-                _ => continue,
+            while digest.next_if(|update| update.node < member.node).is_some() {}
+
+            if let Some(update) = digest.next_if(|update| update.node == member.node) {
+                if member.record.has_news_for(&update.record) {
+                    self.outgoing.push(member.update());
+                }
+            } else if member.is_gossiped(now, &self.options) {
+                // The digest omits this member, so its sender does not know it.
+                unknown_nodes.push(member.node);
+                self.outgoing.push(member.update());
             }
-            self.outgoing.push(member.update());
         }
 
         // Reserve a slot for a suspicion of the sender, which must learn of it to refute it.
         self.outgoing.truncate(MAX_UPDATES - 1);
-        if let Some(accused) = self.member(sender.node)
-            && accused.record.has_news_for(&sender.record)
+        if let Some(member) = self.member(sender.node)
+            && member.record.has_news_for(&sender.record)
         {
-            let update = accused.update();
+            let update = member.update();
             // The receiver drops a message whose updates are not ascending.
-            let at = self.outgoing.partition_point(|other| other.node < update.node);
-            self.outgoing.insert(at, update);
+            let index = self.outgoing.partition_point(|other| other.node < update.node);
+            self.outgoing.insert(index, update);
         }
     }
 
     /// Returns a message that covers all ids, and asks for the labels that this node lacks.
     pub(super) fn message(&self, kind: GossipKind) -> Gossip<'_> {
-        let sender = MemberUpdate { node: self.me, record: self.own, first_hand: false };
+        let sender = MemberUpdate { node: self.me, record: self.own_record, first_hand: false };
         let head = GossipHeader { kind, sender, first: NodeId(0), last: NodeId(u32::MAX) };
         let unnamed =
             self.members.iter().filter(|member| member.label.is_none() && !member.record.removed);

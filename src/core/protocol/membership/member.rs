@@ -57,12 +57,12 @@ impl RemoteMember {
     }
 
     /// Returns the record with the [believed state](RemoteMember::state).
-    pub fn believed(&self) -> MemberRecord {
+    pub fn believed_record(&self) -> MemberRecord {
         MemberRecord { state: self.state(), ..self.record }
     }
 
     pub fn view(&self, now: Time, options: &MembershipOptions) -> MemberView {
-        let MemberRecord { state, incarnation, epoch, .. } = self.believed();
+        let MemberRecord { state, incarnation, epoch, .. } = self.believed_record();
         let phi = self.phi(now, options);
         MemberView { node: self.node, label: self.label.clone(), state, phi, incarnation, epoch }
     }
@@ -92,28 +92,27 @@ impl RemoteMember {
         now: Time,
         options: &MembershipOptions,
     ) -> Option<MembershipEvent> {
-        let old = self.record;
-        let before = self.state();
-        let mut news = update.record;
+        let old_record = self.record;
+        let old_state = self.state();
+        let mut incoming = update.record;
 
         // After a partition, the other side reports members dead that this side heard all along.
         // Let them refute, but not forever: a member whose disk has failed cannot, and the views
         // must still agree (MEM-4).
-        let has_failed_to_refute =
-            old.state == Suspect && now.since(self.suspicion.since) >= options.lone_suspicion();
-        if news.state == Down
-            && news.incarnation == old.incarnation
-            && before < Down
-            && !self.is_silent(now, options)
-            && !has_failed_to_refute
-        {
-            news.state = Suspect;
+        let has_failed_to_refute = old_record.state == Suspect
+            && now.since(self.suspicion.since) >= options.lone_suspicion();
+        let is_reported_dead = incoming.state == Down
+            && incoming.incarnation == old_record.incarnation
+            && old_state < Down;
+        if is_reported_dead && !self.is_silent(now, options) && !has_failed_to_refute {
+            incoming.state = Suspect;
         }
-        self.record.merge(&news);
+        self.record.merge(&incoming);
 
-        let is_reborn = self.record.incarnation > old.incarnation;
-        if is_reborn || self.record.heartbeat > old.heartbeat {
-            if is_reborn || before >= Down {
+        // A later heartbeat or incarnation is a sign of life, even if another node relayed it.
+        let has_new_incarnation = self.record.incarnation > old_record.incarnation;
+        if has_new_incarnation || self.record.heartbeat > old_record.heartbeat {
+            if has_new_incarnation || old_state >= Down {
                 // The gap says nothing about the usual interval, and would make the next silence
                 // look normal.
                 self.arrivals = Arrivals::new(now);
@@ -125,27 +124,29 @@ impl RemoteMember {
         }
 
         // Only a new suspicion starts the timeout, or repeated gossip would postpone it forever.
-        if self.record.state == Suspect && (is_reborn || old.state != Suspect) {
+        if self.record.state == Suspect && (has_new_incarnation || old_record.state != Suspect) {
             self.suspicion = Suspicion { since: now, ..Suspicion::default() };
         }
         // A suspicion of an earlier incarnation is already refuted, so it does not count as
         // confirmation.
-        self.suspicion.seconded |= update.first_hand && news.incarnation == self.record.incarnation;
+        if update.first_hand && incoming.incarnation == self.record.incarnation {
+            self.suspicion.seconded = true;
+        }
 
-        if self.record.has_ended() && !old.has_ended() {
+        if self.record.has_ended() && !old_record.has_ended() {
             self.ended_at = now;
         }
         if self.record.removed {
-            if old.removed {
+            if old_record.removed {
                 return None;
             }
             return Some(MembershipEvent::Removed { node: self.node });
         }
-        self.event(before, now, options)
+        self.event(old_state, now, options)
     }
 
     /// Runs the failure detector, once per round. Returns an event if the believed state changes.
-    pub fn judge(
+    pub fn run_detector(
         &mut self,
         now: Time,
         is_isolated: bool,
@@ -155,7 +156,7 @@ impl RemoteMember {
             return None;
         }
 
-        let before = self.state();
+        let old_state = self.state();
         let is_convicted = self.phi(now, options) >= options.detector.convict_at;
         self.suspicion.first_hand = is_convicted && !is_isolated;
 
@@ -164,20 +165,24 @@ impl RemoteMember {
         let state = if is_isolated { &mut self.local_state } else { &mut self.record.state };
         let is_seconded = self.suspicion.seconded && !is_isolated;
         let timeout = if is_seconded { options.suspicion } else { options.lone_suspicion() };
+
+        // A convicted member becomes a suspect first, and is declared dead after the timeout.
         if is_convicted && *state == Up {
             *state = Suspect;
             self.suspicion.since = now;
-            self.suspicion.seconded &= is_isolated;
+            if !is_isolated {
+                self.suspicion.seconded = false;
+            }
         } else if is_convicted && now.since(self.suspicion.since) >= timeout {
             *state = Down;
         }
-        self.event(before, now, options)
+        self.event(old_state, now, options)
     }
 
     /// Discounts `pause`, during which the observer could not listen, from the member's silence and
     /// suspicion time.
-    pub fn forgive(&mut self, pause: Duration, now: Time) {
-        self.arrivals.forgive(pause, now);
+    pub fn discount_pause(&mut self, pause: Duration, now: Time) {
+        self.arrivals.discount_pause(pause, now);
         self.suspicion.since = (self.suspicion.since + pause).min(now).max(self.suspicion.since);
     }
 
@@ -185,21 +190,22 @@ impl RemoteMember {
         self.arrivals.phi(now, &options.detector)
     }
 
+    /// Returns the event for the change from `old_state` to the believed state, if they differ.
     fn event(
         &self,
-        before: MemberState,
+        old_state: MemberState,
         now: Time,
         options: &MembershipOptions,
     ) -> Option<MembershipEvent> {
         let state = self.state();
-        if state == before {
+        if state == old_state {
             return None;
         }
 
         let node = self.node;
         let incarnation = self.record.incarnation;
         Some(match state {
-            Up if before == Suspect => MembershipEvent::Refuted { node, incarnation },
+            Up if old_state == Suspect => MembershipEvent::Refuted { node, incarnation },
             Up => MembershipEvent::Returned { node, incarnation },
             Suspect => MembershipEvent::Suspected { node, phi: self.phi(now, options) },
             Down => MembershipEvent::Died { node },

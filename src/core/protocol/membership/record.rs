@@ -68,10 +68,18 @@ impl MemberRecord {
 
     /// Returns `true` if this record says anything that `other` does not.
     pub(crate) fn has_news_for(&self, other: &MemberRecord) -> bool {
-        let is_later = self.state > other.state || self.heartbeat > other.heartbeat;
-        let is_newer = self.incarnation > other.incarnation
-            || (self.incarnation == other.incarnation && is_later);
-        !other.removed && (self.removed || is_newer)
+        // A removal is final, whatever the incarnation.
+        if other.removed {
+            return false;
+        }
+        if self.removed {
+            return true;
+        }
+
+        if self.incarnation != other.incarnation {
+            return self.incarnation > other.incarnation;
+        }
+        self.state > other.state || self.heartbeat > other.heartbeat
     }
 
     /// Merges newer information from `other`. Commutative, associative and idempotent.
@@ -108,8 +116,10 @@ type EncodedUpdate = (NodeId, u64, u64, Epoch, u8);
 /// The state codes that follow the four of [`MemberState`].
 const REMOVED: u8 = 4;
 const FIRST_HAND: u8 = 5;
-/// The bits for foreign data, recovering, and a lost vote.
-const FLAGS: [u8; 3] = [16, 32, 64];
+/// The bits for the fields of [`DataHealth`]. The other bits hold the state code.
+const FOREIGN_DATA: u8 = 16;
+const RECOVERING: u8 = 32;
+const LOST_VOTE: u8 = 64;
 
 impl From<MemberUpdate> for EncodedUpdate {
     fn from(MemberUpdate { node, record, first_hand }: MemberUpdate) -> EncodedUpdate {
@@ -121,11 +131,14 @@ impl From<MemberUpdate> for EncodedUpdate {
             record.state as u8
         };
 
-        let DataHealth { has_foreign_data, recovering, lost_vote } = record.condition;
-        for (is_set, flag) in [has_foreign_data, recovering, lost_vote].into_iter().zip(FLAGS) {
-            if is_set {
-                byte |= flag;
-            }
+        if record.condition.has_foreign_data {
+            byte |= FOREIGN_DATA;
+        }
+        if record.condition.recovering {
+            byte |= RECOVERING;
+        }
+        if record.condition.lost_vote {
+            byte |= LOST_VOTE;
         }
         (node, record.incarnation, record.heartbeat, record.epoch, byte)
     }
@@ -137,14 +150,19 @@ impl TryFrom<EncodedUpdate> for MemberUpdate {
     fn try_from(
         (node, incarnation, heartbeat, epoch, byte): EncodedUpdate,
     ) -> Result<MemberUpdate, &'static str> {
-        let [has_foreign_data, recovering, lost_vote] = FLAGS.map(|flag| byte & flag != 0);
-        let code = byte & !FLAGS.iter().sum::<u8>();
+        let condition = DataHealth {
+            has_foreign_data: byte & FOREIGN_DATA != 0,
+            recovering: byte & RECOVERING != 0,
+            lost_vote: byte & LOST_VOTE != 0,
+        };
+
+        let code = byte & !(FOREIGN_DATA | RECOVERING | LOST_VOTE);
         let state = match code {
             REMOVED => MemberState::Down,
             FIRST_HAND => MemberState::Suspect,
             _ => *MemberState::ALL.get(usize::from(code)).ok_or("unknown member state")?,
         };
-        let condition = DataHealth { has_foreign_data, recovering, lost_vote };
+
         let record = MemberRecord {
             incarnation,
             heartbeat,

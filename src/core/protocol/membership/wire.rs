@@ -72,11 +72,14 @@ impl<'a> Gossip<'a> {
     pub fn encode(&self, updates: &[MemberUpdate]) -> Vec<u8> {
         let mut bytes =
             Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
-        // Only the first byte stays: the checksum overwrites the others below.
-        bytes.resize(PREFIX, VERSION);
+        bytes.push(VERSION);
+        // Leave space for the checksum, which is filled in below.
+        bytes.resize(PREFIX, 0);
+
         let mut bytes =
             postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes)
-                .expect("gossip");
+                .expect("numbers, names and lists always encode into a vector");
+
         let checksum = xxh3_64(&bytes[PREFIX..]).to_le_bytes();
         bytes[1..PREFIX].copy_from_slice(&checksum);
         bytes
@@ -105,6 +108,7 @@ impl<'a> Gossip<'a> {
     }
 }
 
+/// Checks the size, the version and the checksum, and returns the bytes that follow them.
 fn checked_body(bytes: &[u8]) -> Result<&[u8], InvalidGossip> {
     if bytes.len() > MAX_MESSAGE_BYTES {
         return Err(InvalidGossip::TooLong);

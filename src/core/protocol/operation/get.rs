@@ -84,7 +84,7 @@ pub struct Get {
     timed_out: bool,
     retry_at: Time,
     /// The delay before the get asks additional replicas, and the time of the first such hedge.
-    hedge: Duration,
+    hedge_delay: Duration,
     hedge_at: Time,
     /// When to retry the requests that the driver has [withheld](Operation::withhold).
     withheld_until: Time,
@@ -129,7 +129,7 @@ impl Operation {
             replan: PendingReplan::default(),
             timed_out: false,
             retry_at: now + WIDEN_AFTER,
-            hedge: WIDEN_AFTER,
+            hedge_delay: WIDEN_AFTER,
             hedge_at: now + WIDEN_AFTER,
             withheld_until: Time::NEVER,
             deadline,
@@ -139,8 +139,8 @@ impl Operation {
     /// Sets the hedge delay of a get that starts `now`. `None` disables hedging.
     pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
         let get = self.as_get();
-        get.hedge = hedge.unwrap_or(Duration::MAX);
-        get.hedge_at = now + get.hedge;
+        get.hedge_delay = hedge.unwrap_or(Duration::MAX);
+        get.hedge_at = now + get.hedge_delay;
         get.retry_at = get.hedge_at.min(now + RETRY_EVERY);
     }
 
@@ -292,12 +292,11 @@ impl Get {
     fn pick_winner(&mut self) -> VoteResult {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
-        // A ballot at or below a floor can no longer be accepted.
-        if self.ballot > self.read.floor
-            && Some(self.ballot) > newest
-            && self.heeds_ballots
-            && self.is_blocking
-        {
+
+        // An update with a ballot above the winner may write without having seen the winner. A
+        // ballot at or below a floor is harmless, because it can no longer be accepted.
+        let has_rival_update = self.ballot > self.read.floor && Some(self.ballot) > newest;
+        if has_rival_update && self.heeds_ballots && self.is_blocking {
             self.state = GetState::Outvoted;
             return VoteResult::Pending;
         }
@@ -351,6 +350,8 @@ impl Get {
 
     fn answer(&mut self) -> Step<'static> {
         self.state = GetState::Answered;
+
+        // The write-backs that the driver has withheld are no longer needed.
         if let Some(repair) = &mut self.repair {
             repair.progress.set_state(Idle, |replica| replica.state == Withheld);
         }
@@ -369,7 +370,7 @@ impl Get {
     /// Returns `true` if `node` replied to the read with an older version than the winner.
     fn was_stale(&self, node: NodeId) -> bool {
         let newest = self.winner.as_ref().map(|winner| winner.version);
-        self.read.versions().any(|(read, version)| read == node && version < newest)
+        self.read.versions().any(|(replica, version)| replica == node && version < newest)
     }
 
     /// Answers without a quorum. Repairs stop too.
@@ -391,6 +392,7 @@ impl Get {
         }
     }
 
+    /// Returns `true` if no request is queued or in flight.
     fn is_quiet(&self) -> bool {
         self.read.progress.is_quiet()
             && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
@@ -398,31 +400,41 @@ impl Get {
 
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let was_asked = self.read.progress.asked(from).is_some();
-        match (answer, &mut self.repair) {
-            (Ok(Reply::Value { entry, floor, ballot, .. }), _) if was_asked => {
+        let is_reading = self.repair.is_none() && self.state != GetState::Answered;
+        let was_asked = self.read.progress.get_if_asked(from).is_some();
+        match answer {
+            Ok(Reply::Value { entry, floor, ballot, .. }) if was_asked => {
                 let version = entry.as_ref().map(|entry| entry.version);
                 self.read.on_value(from, entry, floor);
                 self.on_read_reply(from, version, ballot);
             }
-            (Ok(Reply::Version { version, floor, ballot, .. }), _) if was_asked => {
+            Ok(Reply::Version { version, floor, ballot, .. }) if was_asked => {
                 self.read.on_version(from, version, floor, false);
                 self.on_read_reply(from, version, ballot);
             }
-            (Ok(reply), Some(repair)) => {
-                self.ballot = self.ballot.max(reply.ballot().unwrap_or(Version::ZERO));
-                if was_asked && matches!(reply, Reply::Stored { .. }) {
-                    self.written_back.push(from);
-                }
-                repair.on_reply(from, Ok(reply), &mut self.replan);
-            }
-            (Ok(Reply::Fenced { epoch, .. }), None) => self.read.progress.on_fenced(from, epoch),
-            (Ok(_), None) => {}
-            (Err(refusal), None) if self.state != GetState::Answered => {
-                self.read.on_refusal(from, refusal, &mut self.replan);
-            }
-            (Err(refusal), _) => self.on_late_refusal(from, refusal),
+            Ok(reply) => self.on_other_reply(from, reply, was_asked),
+            Err(refusal) if is_reading => self.read.on_refusal(from, refusal, &mut self.replan),
+            Err(refusal) => self.on_late_refusal(from, refusal),
         }
+    }
+
+    /// Handles a reply to the write-back, or to a topology that was sent to a replica that is
+    /// behind. `was_read` is set if the get has also sent that replica a read.
+    fn on_other_reply(&mut self, from: NodeId, reply: Reply, was_read: bool) {
+        let Some(repair) = &mut self.repair else {
+            if let Reply::Fenced { epoch, .. } = reply {
+                self.read.progress.on_fenced(from, epoch);
+            }
+            return;
+        };
+
+        if let Some(ballot) = reply.ballot() {
+            self.ballot = self.ballot.max(ballot);
+        }
+        if was_read && matches!(reply, Reply::Stored { .. }) {
+            self.written_back.push(from);
+        }
+        repair.on_reply(from, Ok(reply), &mut self.replan);
     }
 
     /// Acts on the `version` that a replica has reported, which may shorten the write-back or make
@@ -433,15 +445,20 @@ impl Get {
             return;
         }
 
-        // After a ring change, the replicas that were read may no longer be a quorum.
+        // If a quorum now agrees on an older version, the get returns that one. After a ring
+        // change it cannot, because the replicas that were read may no longer be a quorum.
         if self.newer_plan.is_none() && self.read.fall_back(&self.repair_plan, self.ballot) {
-            return self.discard_winner();
+            self.discard_winner();
+            return;
         }
 
+        // A replica that has the winner, or a newer version, needs no write-back.
         let Some(repair) = &mut self.repair else { return };
-        if version >= Some(repair.version) && !repair.is_below(ballot) {
+        if version >= Some(repair.version) && !repair.is_outvoted_by(ballot) {
             repair.count(from);
         }
+
+        // After the last reply the write-back is no longer speculative, so send what was withheld.
         if !self.read.awaits_version() && repair.progress.tally.verdict() == VoteResult::Pending {
             repair.progress.release();
         }
@@ -458,36 +475,45 @@ impl Get {
     /// this assumes that the write-back was refused, except for `Recovering`, which it attributes
     /// to the read.
     fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
-        match (&mut self.repair, refusal) {
-            // A future owner already has the range's floor. The current owners were in sync when
-            // that floor was raised, so the rebalance will copy the winner from whichever of them
-            // is the donor.
-            (Some(repair), Refusal::BelowFloor { floor })
-                if floor >= repair.version && !self.repair_plan.current.replicas.contains(from) =>
-            {
-                repair.count(from);
-                return;
+        if let Some(repair) = &mut self.repair {
+            let is_current_owner = self.repair_plan.current.replicas.contains(from);
+            match refusal {
+                // A future owner already has the range's floor. The current owners were in sync
+                // when that floor was raised, so the rebalance will copy the winner from whichever
+                // of them is the donor. The future owner therefore counts as having it.
+                Refusal::BelowFloor { floor } if floor >= repair.version && !is_current_owner => {
+                    repair.count(from);
+                    return;
+                }
+                Refusal::Recovering => {}
+                refusal => repair.on_reply(from, Err(refusal), &mut self.replan),
             }
-            (None, _) | (_, Refusal::Recovering) => {}
-            (Some(repair), refusal) => repair.on_reply(from, Err(refusal), &mut self.replan),
         }
 
         // The refusal may have been about the read after all, so the get stops waiting for that
         // answer.
         self.read.progress.set_state(Idle, |replica| replica.node == from && replica.is_pending());
 
-        // A healthy replica lacks the winner and its floor covers it, so the key was deleted and
-        // the tombstone purged. A deleted value must never reappear (KV-7): discard the winner and
-        // choose again.
-        if self.state == GetState::Open
-            && let Some(refused) = self.repair.take_if(|repair| repair.floor.is_some())
-        {
-            self.read.forget(refused.version);
-            self.discard_winner();
-            // The replicas that were read may no longer be a quorum.
-            if let Some(plan) = self.newer_plan.take() {
-                self.replan_read(*plan, false);
-            }
+        if self.state == GetState::Open {
+            self.discard_winner_if_deleted();
+        }
+    }
+
+    /// Discards the winner if a floor has refused its write-back.
+    ///
+    /// A healthy replica then lacks the winner and its floor covers it, so the key was deleted and
+    /// the tombstone purged. A deleted value must never reappear (KV-7).
+    fn discard_winner_if_deleted(&mut self) {
+        let Some(repair) = &self.repair else { return };
+        if repair.floor.is_none() {
+            return;
+        }
+        self.read.forget(repair.version);
+        self.discard_winner();
+
+        // After a ring change, the replicas that were read may no longer be a quorum.
+        if let Some(plan) = self.newer_plan.take() {
+            self.replan_read(*plan, false);
         }
     }
 
@@ -505,6 +531,7 @@ impl Get {
             return;
         }
 
+        // Either timer queues the withheld requests again.
         self.withheld_until = Time::NEVER;
         match &mut self.repair {
             Some(repair) => repair.progress.release(),
@@ -514,6 +541,8 @@ impl Get {
             return;
         }
 
+        // The retry timer resends the read or the write-back. From `hedge_at` on, a read also asks
+        // additional replicas.
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
@@ -526,7 +555,7 @@ impl Get {
         }
 
         // Replicas that were asked just now get as much time as the first ones.
-        let wait = if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY };
+        let wait = if widened { self.hedge_delay.min(RETRY_EVERY) } else { RETRY_EVERY };
         self.retry_at = now + wait;
         if now < self.hedge_at {
             self.retry_at = self.retry_at.min(self.hedge_at);

@@ -56,7 +56,7 @@ pub struct ReplicaProgress<T = ()> {
     pub node: NodeId,
     pub state: ProgressState,
     /// Set once the request has been sent. Unsolicited replies are ignored.
-    pub asked: bool,
+    pub was_asked: bool,
     /// The number of sent copies that the replica may have applied, or may still apply.
     pub open_sends: u8,
     /// Set when the replica says that it is behind, until the next retry.
@@ -121,7 +121,7 @@ impl<T: Copy + Default> ProgressTracker<T> {
         let idle = |node| ReplicaProgress {
             node,
             state: Idle,
-            asked: false,
+            was_asked: false,
             open_sends: 0,
             was_behind: false,
             vote,
@@ -149,8 +149,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
 
     /// Returns the progress of `node`, if it was asked.
     #[inline]
-    pub fn asked(&mut self, node: NodeId) -> Option<&mut ReplicaProgress<T>> {
-        self.get_mut(node).filter(|replica| replica.asked)
+    pub fn get_if_asked(&mut self, node: NodeId) -> Option<&mut ReplicaProgress<T>> {
+        self.get_mut(node).filter(|replica| replica.was_asked)
     }
 
     /// Returns the replicas that match `filter`, in the plan's order.
@@ -179,9 +179,10 @@ impl<T: Copy + Default> ProgressTracker<T> {
     }
 
     /// Returns the next replica that needs a message, and counts the message as sent. Topologies go
-    /// first. Without `first_sends`, the request goes only to replicas that were asked before.
+    /// first. Without `may_ask_new_replicas`, the request goes only to replicas that were asked
+    /// before.
     #[inline]
-    pub fn next_send(&mut self, first_sends: bool) -> Option<ReplicaProgress<T>> {
+    pub fn next_send(&mut self, may_ask_new_replicas: bool) -> Option<ReplicaProgress<T>> {
         if let Some(replica) = self.iter_mut().find(|replica| replica.state == TopologyDue) {
             replica.state = TopologySent;
             return Some(*replica);
@@ -189,9 +190,9 @@ impl<T: Copy + Default> ProgressTracker<T> {
 
         let replica = self
             .iter_mut()
-            .find(|replica| replica.state == Due && (first_sends || replica.asked))?;
+            .find(|replica| replica.state == Due && (may_ask_new_replicas || replica.was_asked))?;
         replica.state = Sent;
-        replica.asked = true;
+        replica.was_asked = true;
         replica.open_sends = replica.open_sends.saturating_add(1);
         Some(*replica)
     }
@@ -257,14 +258,19 @@ impl<T: Copy + Default> ProgressTracker<T> {
     /// if the replies in it still count. The caller copies those over, then calls
     /// [`ProgressTracker::recount`].
     ///
-    /// Old replies count only if the driver `allows` it and the epochs are adjacent, which
+    /// Old replies count only if `may_keep_answers` is set and the epochs are adjacent, which
     /// guarantees that a replica still has what it acknowledged. Across a wider gap it may have
     /// lost the range, discarded it, and regained it.
-    pub fn replan(&mut self, plan: WritePlan, allows: bool, vote: T) -> (ProgressTracker<T>, bool) {
+    pub fn replan(
+        &mut self,
+        plan: WritePlan,
+        may_keep_answers: bool,
+        vote: T,
+    ) -> (ProgressTracker<T>, bool) {
         let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
         let new =
             ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
-        (std::mem::replace(self, new), allows && is_adjacent)
+        (std::mem::replace(self, new), may_keep_answers && is_adjacent)
     }
 
     /// Describes a quorum that was not reached, and blames the replicas that match `is_missing`.

@@ -53,6 +53,7 @@ pub struct Put {
     state: PutState,
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
+    /// The number of restarts with a higher version.
     new_versions: u8,
     /// Versions later than this count as being from the future.
     horizon: Time,
@@ -188,23 +189,23 @@ impl Put {
         // A quorum is not enough for a hidden put: reads would return the version from the future
         // instead (KV-10).
         let verdict = self.write.progress.tally.verdict();
-        let won = verdict == VoteResult::Won && !self.is_hidden;
-        if !won && let Some(step) = self.poll_rare_cases(verdict) {
+        let has_won = verdict == VoteResult::Won && !self.is_hidden;
+        if !has_won && let Some(step) = self.poll_rare_cases(verdict) {
             return step;
         }
 
         // Once the quorum is lost, contact no new replica: it might apply the put, which could then
         // not fail cleanly. A hidden put is the exception, because it needs a quorum of replies to
         // choose its next version.
-        let first_sends = verdict != VoteResult::Lost || self.is_hidden;
+        let may_ask_new_replicas = verdict != VoteResult::Lost || self.is_hidden;
         if !self.timed_out
-            && let Some(replica) = self.write.progress.next_send(first_sends)
+            && let Some(replica) = self.write.progress.next_send(may_ask_new_replicas)
         {
             return replica.step(&self.write.request);
         }
 
         match self.state {
-            PutState::Open if won => self.answer(),
+            PutState::Open if has_won => self.answer(),
             PutState::Answered => self.drain(),
             _ => Step::Wait,
         }
@@ -296,7 +297,7 @@ impl Put {
         }
         let floor = self.write.floor?;
         // Fewer replicas than a quorum might all lack the highest version.
-        if !self.write.has_heard_quorum() {
+        if !self.write.has_quorum_of_replies() {
             return None;
         }
 
@@ -314,25 +315,25 @@ impl Put {
     fn give_up(&mut self) -> Option<Step<'static>> {
         // Wait for a quorum of replies. On a busy key, a version chosen from a minority would keep
         // being overtaken.
-        if self.is_hidden && self.may_start_over() && self.write.wins_above_floor() {
+        if self.is_hidden && self.may_start_over() && self.write.can_win_above_floor() {
             return None;
         }
 
         // A replica may have applied the put, so wait: a refusal may still prove otherwise, or a
         // retry may get past the floor. Either is better than an indeterminate outcome.
-        let untouched = self.write.is_untouched();
-        if !untouched
+        let is_untouched = self.write.is_untouched();
+        if !is_untouched
             && !self.timed_out
-            && (self.write.may_prove_untouched() || self.write.wins_above_floor())
+            && (self.write.may_prove_untouched() || self.write.can_win_above_floor())
         {
             return None;
         }
 
         // Only a put that nobody has applied takes a new version here. Otherwise it could take
         // effect twice.
-        let may_retry = untouched && self.may_start_over();
+        let may_retry = is_untouched && self.may_start_over();
         if may_retry
-            && self.write.wins_above_floor()
+            && self.write.can_win_above_floor()
             && let Some(above) = self.write.floor
         {
             self.state = PutState::AwaitingVersion;
@@ -342,7 +343,7 @@ impl Put {
         // A put that no replica applied is about to be reported as failed, so no hint may deliver
         // it later.
         if let Some(target) = self.write.next_hint(true)
-            && !untouched
+            && !is_untouched
         {
             return Some(Step::Hint { target });
         }
@@ -351,7 +352,7 @@ impl Put {
         self.state = PutState::Closed;
         let missing = self.write.missing(self.timed_out);
         let outcome =
-            if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
+            if is_untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
         Some(Step::Answer(outcome))
     }
 
@@ -375,18 +376,20 @@ impl Put {
     /// is still open.
     #[inline]
     fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
-        let own = self.write.version;
+        let put_version = self.write.version;
         let version = match *answer {
-            Ok(Reply::Stored { newer: Some(newer), .. })
-                if !self.is_above_quorum || is_from_future(newer, own.time) =>
-            {
+            Ok(Reply::Stored { newer: Some(newer), .. }) => {
+                // Once the put is above a quorum, a slightly newer version is a concurrent put.
+                if self.is_above_quorum && !is_from_future(newer, put_version.time) {
+                    return None;
+                }
                 newer
             }
             Err(Refusal::BelowFloor { floor }) => floor,
             _ => return None,
         };
 
-        let hides_put = version >= own && version.time > self.horizon;
+        let hides_put = version >= put_version && version.time > self.horizon;
         if self.state == PutState::Open && hides_put { Some(version) } else { None }
     }
 

@@ -83,7 +83,7 @@ impl ReplicaProgress<Vote> {
     }
 
     /// Returns `true` if the replica has answered with `version`.
-    fn has(&self, version: Option<Version>) -> bool {
+    fn has_version(&self, version: Option<Version>) -> bool {
         self.vote.has_replied && self.vote.version == version.unwrap_or(Version::ZERO)
     }
 }
@@ -150,14 +150,14 @@ impl QuorumRead {
         for set in std::iter::once(&plan.current).chain(&plan.next) {
             let members =
                 self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
-            let expected = members.filter(|replica| is_expected(replica)).count();
-            let mut missing = usize::from(set.need).saturating_sub(expected);
+            let expected_votes = members.filter(|replica| is_expected(replica)).count();
+            let mut missing_votes = usize::from(set.need).saturating_sub(expected_votes);
 
             // The second pass over the set reaches the replicas that are believed dead: the others
             // are no longer idle.
             let alive = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
             for node in alive.chain(set.replicas.as_slice()) {
-                if missing == 0 {
+                if missing_votes == 0 {
                     break;
                 }
                 if let Some(replica) = self.progress.get_mut(*node)
@@ -165,7 +165,7 @@ impl QuorumRead {
                 {
                     replica.ask(wants_value);
                     wants_value = false;
-                    missing -= 1;
+                    missing_votes -= 1;
                 }
             }
         }
@@ -189,6 +189,8 @@ impl QuorumRead {
         }
 
         // The replica that was asked for the value may be dead, so one more is asked for it.
+        // Silent replicas do not count towards the quorum here, only those that have replied and
+        // those that this hedge adds.
         let idle = self.progress.nodes(|replica| replica.state == Idle);
         self.fill_quorum(!self.has_value_reply, |replica| {
             replica.state == Done || (replica.state == Due && idle.contains(replica.node))
@@ -200,8 +202,8 @@ impl QuorumRead {
     /// counts as none.
     #[inline]
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
-        let answered = self.progress.iter().filter(|replica| replica.vote.has_replied);
-        answered.map(|replica| {
+        let voters = self.progress.iter().filter(|replica| replica.vote.has_replied);
+        voters.map(|replica| {
             let version = replica.vote.version;
             if version > self.floor { (replica.node, Some(version)) } else { (replica.node, None) }
         })
@@ -222,8 +224,10 @@ impl QuorumRead {
             return true;
         }
 
-        let is_fetching =
-            self.progress.iter().any(|replica| replica.has(newest) && replica.is_asked_for_value());
+        let is_fetching = self
+            .progress
+            .iter()
+            .any(|replica| replica.has_version(newest) && replica.is_asked_for_value());
         if !is_fetching {
             self.fetch_newest();
         }
@@ -234,8 +238,10 @@ impl QuorumRead {
     /// none.
     fn fetch_newest(&mut self) -> bool {
         let newest = self.newest();
-        let holder =
-            self.progress.iter_mut().find(|replica| replica.has(newest) && replica.state == Done);
+        let holder = self
+            .progress
+            .iter_mut()
+            .find(|replica| replica.has_version(newest) && replica.state == Done);
         let Some(holder) = holder else { return false };
         holder.ask(true);
         true
@@ -256,7 +262,7 @@ impl QuorumRead {
         }
 
         for replica in self.progress.iter_mut() {
-            if replica.has(newest) {
+            if replica.has_version(newest) {
                 replica.vote = Vote { wants_value: true, ..NO_VOTE };
             }
         }
@@ -274,16 +280,20 @@ impl QuorumRead {
             return false;
         };
         let version = entry.version;
-        if Some(version) >= self.newest() || version <= self.floor || version < ballot {
+        let is_newest = Some(version) >= self.newest();
+        let is_deleted = version <= self.floor;
+        let is_outvoted = version < ballot;
+        if is_newest || is_deleted || is_outvoted {
             return false;
         }
 
-        let holders = self.progress.nodes(|replica| replica.has(Some(version)));
-        let mut written = Tally::joint(&write.current, write.next.as_ref());
+        // The holders of that version must be both a write quorum and a read quorum.
+        let holders = self.progress.nodes(|replica| replica.has_version(Some(version)));
+        let mut write_tally = Tally::joint(&write.current, write.next.as_ref());
         for &node in holders.as_slice() {
-            written.ack(node);
+            write_tally.ack(node);
         }
-        if written.verdict() != VoteResult::Won
+        if write_tally.verdict() != VoteResult::Won
             || self.progress.tally_of(holders).verdict() != VoteResult::Won
         {
             return false;
@@ -326,11 +336,12 @@ impl QuorumRead {
 
     /// Keeps `entry` if it is the newest or the oldest so far.
     fn keep_entry(&mut self, entry: Entry, sender: NodeId) {
-        let other = match &self.best {
+        // Of `entry` and the best so far, the older one is a candidate for `oldest`.
+        let older = match &self.best {
             Some((best, _)) if !entry.supersedes(best) => Some((entry, sender)),
             _ => self.best.replace((entry, sender)),
         };
-        if let Some((entry, sender)) = other
+        if let Some((entry, sender)) = older
             && self.oldest.as_deref().is_none_or(|(oldest, _)| entry.version < oldest.version)
         {
             self.oldest = Some(Box::new((entry, sender)));
@@ -373,15 +384,15 @@ impl QuorumRead {
 
     /// Handles a refusal. A newer topology in it goes to `replan`.
     pub fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
-        let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from) else { return };
+        let plan_epoch = self.progress.plan.epoch;
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if replica.state == Done {
             return;
         }
 
         let reason = match refusal {
-            Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
-            Refusal::Stale { topology } if topology.epoch() > planned => {
+            Refusal::Behind { epoch } if epoch < plan_epoch => return replica.on_behind(),
+            Refusal::Stale { topology } if topology.epoch() > plan_epoch => {
                 replica.state = Outdated;
                 return replan.learn(topology);
             }
@@ -423,14 +434,15 @@ impl QuorumRead {
         ReadPlan { epoch, current, next, .. }: ReadPlan,
         may_keep_answers: bool,
     ) -> bool {
-        let (old, answers_stay) =
+        let (old, keeps_answers) =
             self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
-        if answers_stay {
-            for before in old.iter() {
-                let Some(replica) = self.progress.get_mut(before.node) else { continue };
-                replica.asked = before.asked;
-                replica.vote = Vote { wants_value: false, ..before.vote };
-                replica.state = if before.vote.has_replied { Done } else { Idle };
+        if keeps_answers {
+            // Copy the replies over. Requests that were still in flight are forgotten.
+            for old_replica in old.iter() {
+                let Some(replica) = self.progress.get_mut(old_replica.node) else { continue };
+                replica.was_asked = old_replica.was_asked;
+                replica.vote = Vote { wants_value: false, ..old_replica.vote };
+                replica.state = if old_replica.vote.has_replied { Done } else { Idle };
             }
         } else {
             self.best = None;
@@ -439,7 +451,7 @@ impl QuorumRead {
             self.has_value_reply = false;
         }
         self.recount();
-        answers_stay
+        keeps_answers
     }
 
     /// Describes the missing quorum: the replicas that were asked and still owe a version or a

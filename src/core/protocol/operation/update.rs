@@ -77,13 +77,13 @@ pub struct Update {
     pub(super) key: Key,
     goal: Goal,
     /// The id and the value of each write that was sent, the oldest first.
-    sent: Vec<(Version, Option<Value>)>,
+    sent_writes: Vec<(Version, Option<Value>)>,
     round: Round,
     ballot: Version,
     /// The highest version that was seen. The next ballot must be above it.
     highest: Version,
     /// The number of attempts that were outvoted.
-    defeats: u32,
+    lost_attempts: u32,
     /// See [`Operation::give_way`].
     gives_way: bool,
     /// The start of the last prepare, and the shortest time that a prepare took to reach a
@@ -138,7 +138,7 @@ impl Operation {
         absent: NodeList,
         deadline: Time,
     ) -> Operation {
-        let sent = if let Goal::Put(entry) = &goal {
+        let sent_writes = if let Goal::Put(entry) = &goal {
             vec![(entry.version, entry.value.clone())]
         } else {
             Vec::new()
@@ -154,10 +154,10 @@ impl Operation {
             key,
             goal,
             highest,
-            sent,
+            sent_writes,
             round: Round::Queued,
             ballot: Version::ZERO,
-            defeats: 0,
+            lost_attempts: 0,
             gives_way: false,
             prepared_at: Time(0),
             round_trip: None,
@@ -342,7 +342,8 @@ impl Update {
     /// Lengthens the resend interval if `entry` is large. Resending faster than replicas can
     /// process the entry would only delay the first reply past the deadline.
     fn allow_time_for(&mut self, entry: &Entry) {
-        let retry_every = RETRY_EVERY * (1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
+        let extra_intervals = (entry.data_bytes() / BYTES_PER_RETRY) as u64;
+        let retry_every = RETRY_EVERY * (1 + extra_intervals);
         if retry_every > self.retry_every {
             self.retry_every = retry_every;
             self.retry_at = self.now + retry_every;
@@ -364,16 +365,19 @@ impl Update {
         }
 
         // An update that changes nothing still writes this: the old state under the new ballot.
-        let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
+        let unchanged =
+            Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
 
         // An earlier attempt took effect after all. Report its result instead of applying the
         // change again.
-        if let Some((id, value)) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
-            return Some((kept, Effect::Written { id: *id, value: value.clone() }));
+        if let Some((id, value)) =
+            self.sent_writes.iter().find(|(id, _)| lineage.ids().contains(id))
+        {
+            return Some((unchanged, Effect::Written { id: *id, value: value.clone() }));
         }
 
         // The lineage does not go back to the first attempt, so that attempt may have taken effect.
-        if let Some((id, value)) = self.sent.first()
+        if let Some((id, value)) = self.sent_writes.first()
             && !lineage.reaches(*id)
         {
             // A put does not depend on the old value, so it can count as overwritten by a newer
@@ -381,38 +385,38 @@ impl Update {
             // acknowledged long before this one began.
             let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
             if is_overwritten && matches!(self.goal, Goal::Put(_)) {
-                return Some((kept, Effect::Written { id: *id, value: value.clone() }));
+                return Some((unchanged, Effect::Written { id: *id, value: value.clone() }));
             }
             return None;
         }
 
         // No earlier attempt took effect, so it is safe to apply the goal now.
-        Some(self.apply_goal(&old, kept, &lineage))
+        Some(self.apply_goal(&old, unchanged, &lineage))
     }
 
     /// Applies the goal to the `old` entry, whose history is `lineage`. Returns the entry to write,
-    /// which is `kept` if nothing changes, and the effect for the client.
-    fn apply_goal(&mut self, old: &Entry, kept: Entry, lineage: &Lineage) -> (Entry, Effect) {
+    /// which is `unchanged` if nothing changes, and the effect for the client.
+    fn apply_goal(&mut self, old: &Entry, unchanged: Entry, lineage: &Lineage) -> (Entry, Effect) {
         let (value, expires) = match &self.goal {
             // A transaction holds the key, so the change has to wait.
-            Goal::Change { .. } if old.intent().is_some() => return (kept, Effect::Read),
+            Goal::Change { .. } if old.intent().is_some() => return (unchanged, Effect::Read),
             Goal::Change { change, expires } => {
                 match change.apply(Some(old), self.expiry_clock, *expires) {
                     Ok(changed) => changed,
-                    Err(reason) => return (kept, Effect::Unchanged(reason)),
+                    Err(reason) => return (unchanged, Effect::Unchanged(reason)),
                 }
             }
             Goal::Put(entry) => (entry.value.clone(), entry.expires),
             Goal::Intent(change) => {
-                let entry = change.apply(old, self.ballot).unwrap_or(kept);
+                let entry = change.apply(old, self.ballot).unwrap_or(unchanged);
                 return (entry, Effect::Read);
             }
-            Goal::Get { .. } => return (kept, Effect::Read),
+            Goal::Get { .. } => return (unchanged, Effect::Read),
         };
 
         // Remember the write, so that a later attempt can look for it in the lineage.
         let id = self.ballot;
-        self.sent.push((id, value.clone()));
+        self.sent_writes.push((id, value.clone()));
         let entry = Entry {
             value: value.clone(),
             version: id,
@@ -425,8 +429,8 @@ impl Update {
     /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have
     /// been too low.
     fn back_off(&mut self) {
-        self.round = if self.defeats == 0 { Round::NeedsBallot } else { Round::BackingOff };
-        self.defeats += 1;
+        self.round = if self.lost_attempts == 0 { Round::NeedsBallot } else { Round::BackingOff };
+        self.lost_attempts += 1;
 
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
@@ -434,27 +438,32 @@ impl Update {
 
         // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would
         // ever finish.
-        let round_trips =
-            self.round_trip.unwrap_or(Duration::ZERO) * (1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
-        let limit = (FIRST_BACKOFF * (1 << self.defeats.min(MAX_DOUBLINGS))).max(round_trips);
+        let round_trip = self.round_trip.unwrap_or(Duration::ZERO);
+        let slow_network_limit = round_trip * (1 << self.lost_attempts.min(MAX_SLOW_DOUBLINGS));
+        let usual_limit = FIRST_BACKOFF * (1 << self.lost_attempts.min(MAX_DOUBLINGS));
+        let limit = usual_limit.max(slow_network_limit);
         self.retry_at = self.now + Duration::from_micros(1 + random % limit.as_micros());
     }
 
+    /// Answers the client without a majority, and says why there was none.
     fn give_up(&mut self) -> Step<'static> {
-        let may_have_written = !self.sent.is_empty();
+        let may_have_written = !self.sent_writes.is_empty();
         let is_asking = self.is_asking();
         let is_refused = self.is_refused();
         let is_waiting_for_others =
             matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
         self.round = Round::Closed;
 
+        // Blame contention if other updates were in the way, or if no request was ever sent.
         let has_never_asked = !is_asking && self.request.is_none();
         if (is_waiting_for_others && !is_refused) || has_never_asked {
             return Step::Answer(Outcome::Contended { may_have_written });
         }
 
+        // A write that was sent may still take effect. A get that times out ends like a plain get.
         let mut missing = self.progress.missing(|replica| replica.state != Done);
-        if may_have_written || (matches!(self.goal, Goal::Get { .. }) && !is_refused) {
+        let is_timed_out_get = matches!(self.goal, Goal::Get { .. }) && !is_refused;
+        if may_have_written || is_timed_out_get {
             return Step::Answer(Outcome::Indeterminate(missing));
         }
 
@@ -476,6 +485,7 @@ impl Update {
         Some(self.progress.missing(|replica| replica.state != Done))
     }
 
+    /// Returns `true` if a prepare or an accept is collecting votes.
     fn is_asking(&self) -> bool {
         matches!(self.round, Round::Prepare { .. } | Round::Accept { .. })
     }
@@ -505,7 +515,7 @@ impl Update {
             self.allow_time_for(entry);
         }
 
-        let Some(replica) = self.progress.asked(from) else { return };
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if !replica.is_pending() {
             return;
         }
@@ -517,18 +527,18 @@ impl Update {
         // `rival` is the version that our ballot must reach for this reply to count as a vote.
         let rival = match (reply, &mut self.round) {
             (
-                Reply::Value { entry, floor: own_floor, ballot, .. },
+                Reply::Value { entry, floor: replica_floor, ballot, .. },
                 Round::Prepare { newest, floor },
             ) => {
                 let stored = match &entry {
                     Some(entry) => entry.version,
-                    None => own_floor,
+                    None => replica_floor,
                 };
                 let rival = ballot.max(stored);
 
                 // Only votes decide the key's current state.
                 if rival <= self.ballot {
-                    *floor = own_floor.max(*floor);
+                    *floor = replica_floor.max(*floor);
                     if let Some(entry) = entry
                         && newest.as_ref().is_none_or(|newest| entry.supersedes(newest))
                     {
@@ -555,8 +565,8 @@ impl Update {
     }
 
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
-        let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from) else { return };
+        let plan_epoch = self.progress.plan.epoch;
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if !replica.is_pending() {
             return;
         }
@@ -568,8 +578,8 @@ impl Update {
                 self.highest = self.highest.max(floor);
                 self.progress.tally.fail(from);
             }
-            Refusal::Behind { epoch } if epoch < planned => replica.on_behind(),
-            Refusal::Stale { topology } if topology.epoch() > planned => {
+            Refusal::Behind { epoch } if epoch < plan_epoch => replica.on_behind(),
+            Refusal::Stale { topology } if topology.epoch() > plan_epoch => {
                 replica.state = Outdated;
                 self.replan.learn(topology);
             }
@@ -618,12 +628,12 @@ impl Update {
     }
 }
 
-/// Returns `true` if the replica sent `reply` before it had seen the ballot `ours`.
-fn predates(reply: &Reply, ours: Version) -> bool {
+/// Returns `true` if the replica sent `reply` before it had seen `our_ballot`.
+fn predates(reply: &Reply, our_ballot: Version) -> bool {
     match reply {
-        Reply::Value { ballot, .. } => *ballot < ours,
+        Reply::Value { ballot, .. } => *ballot < our_ballot,
         Reply::Stored { ballot, newer, .. } => {
-            *ballot < ours && newer.is_none_or(|newer| newer < ours)
+            *ballot < our_ballot && newer.is_none_or(|newer| newer < our_ballot)
         }
         _ => false,
     }

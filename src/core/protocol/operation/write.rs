@@ -38,10 +38,11 @@ pub struct QuorumWrite {
     pub heeds_ballots: bool,
     /// Set if replies from an earlier epoch may count towards the quorum.
     has_older_answers: bool,
+    /// The replicas that [`QuorumWrite::next_hint`] has returned.
     hinted: NodeList,
     /// Set if the write may have been applied in a way that `progress` no longer shows: by a node
     /// that has left the plan, with an earlier version, or without a vote.
-    left_behind: bool,
+    has_untracked_copy: bool,
 }
 
 impl QuorumWrite {
@@ -66,7 +67,7 @@ impl QuorumWrite {
             heeds_ballots: false,
             has_older_answers: false,
             hinted: NodeList::NONE,
-            left_behind: false,
+            has_untracked_copy: false,
         }
     }
 
@@ -134,7 +135,9 @@ impl QuorumWrite {
         replan: &mut PendingReplan,
     ) {
         match answer {
-            Ok(Reply::Stored { ballot, .. }) if self.is_below(ballot) => self.on_outvoted(from),
+            Ok(Reply::Stored { ballot, .. }) if self.is_outvoted_by(ballot) => {
+                self.on_outvoted(from)
+            }
             // A reply with an older version is about the version that this put had before a floor
             // refused it.
             Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
@@ -149,7 +152,7 @@ impl QuorumWrite {
     /// Returns `true` if a reply with this ballot does not count as a vote. Writes below a majority
     /// ignore ballots.
     #[inline]
-    pub fn is_below(&self, ballot: Version) -> bool {
+    pub fn is_outvoted_by(&self, ballot: Version) -> bool {
         ballot > self.version && self.heeds_ballots && self.progress.plan.is_majority()
     }
 
@@ -161,19 +164,19 @@ impl QuorumWrite {
     fn on_outvoted(&mut self, from: NodeId) {
         // An acknowledgement from before the prepare still counts, because the prepare has seen the
         // entry.
-        let Some(replica) = self.progress.asked(from) else { return };
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if replica.state == Done {
             return;
         }
         replica.state = Outvoted;
         self.progress.tally.fail(from);
         // The replica has stored the entry anyway, so the write can no longer fail cleanly.
-        self.left_behind = true;
+        self.has_untracked_copy = true;
     }
 
     #[inline]
     fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
-        let Some(replica) = self.progress.asked(from) else { return };
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if newer > Some(self.version) {
             self.newer = self.newer.max(newer);
         }
@@ -184,15 +187,15 @@ impl QuorumWrite {
     }
 
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
-        let planned = self.progress.plan.epoch;
-        let Some(replica) = self.progress.asked(from) else { return };
+        let plan_epoch = self.progress.plan.epoch;
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
         if replica.state == Done {
             return;
         }
 
         replica.state = match refusal {
-            Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
-            Refusal::Stale { topology } if topology.epoch() > planned => {
+            Refusal::Behind { epoch } if epoch < plan_epoch => return replica.on_behind(),
+            Refusal::Stale { topology } if topology.epoch() > plan_epoch => {
                 replan.learn(topology);
                 Outdated
             }
@@ -210,8 +213,8 @@ impl QuorumWrite {
 
         // These refusals prove that one copy was not applied; if several were sent, the others may
         // have been.
-        if replica.open_sends == 1 && matches!(replica.state, Outdated | Floored | Failed(Refused))
-        {
+        let is_proof = matches!(replica.state, Outdated | Floored | Failed(Refused));
+        if is_proof && replica.open_sends == 1 {
             replica.open_sends = 0;
         }
 
@@ -228,13 +231,16 @@ impl QuorumWrite {
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may
     /// acknowledge and then die, and its death may be the reason for the new epoch.
     pub fn replan(&mut self, plan: WritePlan, mut may_keep_answers: bool) -> bool {
-        if self.rests_on_new_owner(&plan)
+        // A client's write that no old owner has acknowledged could be below the range's floor, so
+        // the new owners must acknowledge it again, as `Origin::Unconfirmed`.
+        if self.depends_on_new_owner(&plan)
             && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } =
                 &mut self.request
         {
             *origin = Origin::Unconfirmed;
             may_keep_answers = false;
         }
+
         // A new owner learns the key's ballot when the range is copied, and a vote from an older
         // epoch may predate that copy. Such a vote was harmless only while the old owners had to
         // vote too.
@@ -245,25 +251,28 @@ impl QuorumWrite {
             may_keep_answers = false;
         }
 
-        let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
-        for before in old.iter() {
-            let Some(replica) = self.progress.get_mut(before.node) else {
+        let (old, keeps_answers) = self.progress.replan(plan, may_keep_answers, ());
+        for old_replica in old.iter() {
+            let Some(replica) = self.progress.get_mut(old_replica.node) else {
                 // The node has left the plan. If it may have the entry, the put must never be
                 // reported as failed.
-                self.left_behind |= may_have_applied(before);
+                self.has_untracked_copy |= may_have_applied(old_replica);
                 continue;
             };
             // An acknowledgement may stop counting, but the replica has still applied the entry.
-            replica.open_sends =
-                if is_done(before) { before.open_sends.max(1) } else { before.open_sends };
-            replica.asked = answers_stay && before.asked;
-            replica.state = if answers_stay && is_done(before) { Done } else { Idle };
+            replica.open_sends = if is_done(old_replica) {
+                old_replica.open_sends.max(1)
+            } else {
+                old_replica.open_sends
+            };
+            replica.was_asked = keeps_answers && old_replica.was_asked;
+            replica.state = if keeps_answers && is_done(old_replica) { Done } else { Idle };
         }
 
-        self.has_older_answers = answers_stay;
+        self.has_older_answers = keeps_answers;
         self.progress.recount(is_done);
         self.resend();
-        answers_stay
+        keeps_answers
     }
 
     /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner
@@ -272,7 +281,7 @@ impl QuorumWrite {
     /// A new owner accepts any version until the first copied page brings the range's floor. If the
     /// entry is below that floor, the page or a later repair drops it. Only an old owner's
     /// acknowledgement rules that out.
-    fn rests_on_new_owner(&self, plan: &WritePlan) -> bool {
+    fn depends_on_new_owner(&self, plan: &WritePlan) -> bool {
         let is_old =
             |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
         self.new_owners(plan).any(may_have_applied)
@@ -288,7 +297,7 @@ impl QuorumWrite {
     /// Restarts under `plan` with a higher `version`. All replies are discarded, but readers may
     /// have seen the old version.
     pub fn restart(&mut self, plan: WritePlan, version: Version) {
-        self.left_behind |= !self.is_untouched();
+        self.has_untracked_copy |= !self.is_untouched();
         self.progress = ProgressTracker::new(plan, self.progress.absent, ());
         self.version = version;
         self.floor = None;
@@ -308,12 +317,12 @@ impl QuorumWrite {
     /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every
     /// copy was refused. Only such a write may be reported as failed (KV-6).
     pub fn is_untouched(&self) -> bool {
-        !self.left_behind && !self.progress.iter().any(may_have_applied)
+        !self.has_untracked_copy && !self.progress.iter().any(may_have_applied)
     }
 
     /// Returns `true` if outstanding replies can still show that no replica has applied the write.
     pub fn may_prove_untouched(&self) -> bool {
-        !self.left_behind
+        !self.has_untracked_copy
             && self
                 .progress
                 .iter()
@@ -322,14 +331,14 @@ impl QuorumWrite {
 
     /// Returns `true` if a quorum has either stored the entry or reported a version that it must
     /// exceed.
-    pub fn has_heard_quorum(&self) -> bool {
-        let heard = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
-        self.progress.tally_of(heard).verdict() == VoteResult::Won
+    pub fn has_quorum_of_replies(&self) -> bool {
+        let responders = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
+        self.progress.tally_of(responders).verdict() == VoteResult::Won
     }
 
     /// Returns `true` if a floor has refused this version, and a higher version could still reach a
     /// quorum.
-    pub fn wins_above_floor(&self) -> bool {
+    pub fn can_win_above_floor(&self) -> bool {
         self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
     }
 

@@ -63,7 +63,7 @@ pub struct Rebalance {
     /// The silent node that caused an abort.
     aborted_by: Option<NodeId>,
     /// The minimum version that a clear must cover, until its topology is published.
-    clears: Option<Version>,
+    clear_before: Option<Version>,
     /// True once the clear's topology is published.
     has_cleared: bool,
     /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
@@ -78,12 +78,12 @@ impl Rebalance {
 
     /// Creates a machine that clears at least the entries up to `before`.
     pub fn clearing(before: Version) -> Rebalance {
-        Rebalance { clears: Some(before), ..Rebalance::default() }
+        Rebalance { clear_before: Some(before), ..Rebalance::default() }
     }
 
     /// Returns true for a clear that has not published its topology yet.
     pub fn has_to_clear(&self) -> bool {
-        self.clears.is_some()
+        self.clear_before.is_some()
     }
 
     /// Starts by fencing all nodes with `topology`, which is committed.
@@ -112,7 +112,7 @@ impl Rebalance {
             self.abort(run, node);
             return true;
         }
-        if let Some(node) = staying_without_vote(run) {
+        if let Some(node) = remaining_node_without_vote(run) {
             self.abort(run, node);
             return true;
         }
@@ -130,7 +130,7 @@ impl Rebalance {
             // Only now, after the new owners' fsync, is it safe to delete the old copies.
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
-            (None, ChangePhase::Fence) => match self.clears.take() {
+            (None, ChangePhase::Fence) => match self.clear_before.take() {
                 Some(before) => self.clear(run, before),
                 None => self.finish(run),
             },
@@ -142,19 +142,22 @@ impl Rebalance {
     /// Handles a silent node: aborts, switches donors, skips the node, or waits. `is_new` is false
     /// on repeated calls.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
-        let receives = run.unfinished_streams().any(|stream| stream.receiver == node);
-        let donates = run.unfinished_streams().any(|stream| stream.donor == node);
+        let is_receiver = run.unfinished_streams().any(|stream| stream.receiver == node);
+        let is_donor = run.unfinished_streams().any(|stream| stream.donor == node);
         match (run.topology.stage(), &run.phase) {
-            (Some(Stage::Copying), ChangePhase::Stream) if receives || is_leaving(run, node) => {
+            // The copy cannot do without a receiver or the leaving node.
+            (Some(Stage::Copying), ChangePhase::Stream) if is_receiver || is_leaving(run, node) => {
                 self.abort(run, node)
             }
-            (Some(Stage::Copying), ChangePhase::Stream) if donates && is_new => {
+            // Plan the copy again, with other donors.
+            (Some(Stage::Copying), ChangePhase::Stream) if is_donor && is_new => {
                 self.start_copying(run)
             }
             (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
             // A node that misses its discard hands the ranges off when it returns.
             (_, ChangePhase::Finish) => run.leave_out(node),
-            _ if is_handing_over(run) && new_owners_answer(run) => run.leave_out(node),
+            // The handover cannot abort. It skips the node if it can, and otherwise waits.
+            _ if is_handing_over(run) && has_enough_new_owners(run) => run.leave_out(node),
             _ => {}
         }
     }
@@ -195,6 +198,8 @@ impl Rebalance {
         for moved in run.topology.moves() {
             let gainers = moved.new.without(&moved.old);
             let losers = moved.old.without(&moved.new);
+
+            // Each owner that gains the range replaces one that loses it, if any is left.
             for (index, &gainer) in gainers.as_slice().iter().enumerate() {
                 if run.silent.contains(&gainer) {
                     return Err(gainer);
@@ -242,7 +247,7 @@ impl Rebalance {
         self.digests.clear();
 
         let record = run.topology.record();
-        let copied: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
+        let copied_keys: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
         if is_last_node_leaving(run) {
             // No write can succeed after the fence, so this digest is final.
             let request =
@@ -250,7 +255,7 @@ impl Rebalance {
             let requests: Vec<_> =
                 record.members.iter().map(|member| (member.id, request.clone())).collect();
             run.enter(ChangePhase::Digest, requests);
-        } else if copied > run.limits.page_keys as u64 {
+        } else if copied_keys > run.limits.page_keys as u64 {
             // For small values, listing every key costs more than the copy did. Compare range
             // digests (checksums) first.
             request_digests(run);
@@ -319,11 +324,15 @@ impl Rebalance {
             // version, so reporting it makes the clear indeterminate.
             run.moved.left_out = run.silent.clone();
         }
+        if let Some(silent) = self.aborted_by {
+            run.give_up(silent);
+            return;
+        }
+
         let record = run.topology.next_record();
-        match (self.aborted_by, next_voters(run, &record)) {
-            (Some(silent), _) => run.give_up(silent),
-            (None, Some(voters)) => run.publish(TopologyRecord { voters, ..record }),
-            (None, None) => run.complete(),
+        match next_voters(run, &record) {
+            Some(voters) => run.publish(TopologyRecord { voters, ..record }),
+            None => run.complete(),
         }
     }
 
@@ -373,17 +382,17 @@ fn is_needed_for_majority(run: &ChangeRun, node: NodeId) -> bool {
 
 /// Returns a remaining node if the new ring would have no voter and the change can still abort. A
 /// node may not vote after losing its election state.
-fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
+fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
     if !can_abort(run) || record.voters.is_empty() {
         return None;
     }
 
-    let staying = record.next_members();
-    if staying.iter().any(|member| !run.lost_vote.contains(&member.id)) {
+    let members = record.next_members();
+    if members.iter().any(|member| !run.lost_vote.contains(&member.id)) {
         return None;
     }
-    staying.first().map(|member| member.id)
+    members.first().map(|member| member.id)
 }
 
 /// Chooses the `old` owners that a new owner copies from, so that every new quorum has all
@@ -397,27 +406,37 @@ fn choose_donors(
     old: &Replicas,
     replaced: Option<&NodeId>,
 ) -> Result<Vec<NodeId>, NodeId> {
-    let answering = run.answering(old);
-    let count = match (replaced, old.without(&answering).as_slice()) {
-        // A single survivor may hold all that is left of a write.
-        _ if is_forced(run) => old.len(),
-        (Some(&replaced), _) if answering.contains(replaced) => return Ok(vec![replaced]),
-        (_, &[silent, ..]) if !run.has_majority(old) => return Err(silent),
-        (Some(_), _) => Level::Quorum.need(old.len()),
-        (None, _) => old.len(),
-    };
-    Ok(answering.as_slice().iter().copied().take(count).collect())
+    let responsive = run.responsive(old);
+
+    // After a forced removal, a single survivor may hold all that is left of a write.
+    if is_forced(run) {
+        return Ok(responsive.as_slice().to_vec());
+    }
+
+    if let Some(&replaced) = replaced
+        && responsive.contains(replaced)
+    {
+        return Ok(vec![replaced]);
+    }
+
+    if !run.has_majority(old)
+        && let Some(&silent) = old.without(&responsive).as_slice().first()
+    {
+        return Err(silent);
+    }
+    let count = if replaced.is_some() { Level::Quorum.need(old.len()) } else { old.len() };
+    Ok(responsive.as_slice().iter().copied().take(count).collect())
 }
 
 /// Requests a digest of each moving range from its departing owners and its new owners.
 fn request_digests(run: &mut ChangeRun) {
     let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
     for moved in run.topology.moves() {
-        let losers = run.answering(&moved.old.without(&moved.new));
+        let losers = run.responsive(&moved.old.without(&moved.new));
         if losers.is_empty() {
             continue;
         }
-        let owners = run.answering(&moved.new);
+        let owners = run.responsive(&moved.new);
         for &node in losers.as_slice().iter().chain(owners.as_slice()) {
             ranges.entry(node).or_default().push(Arc::from([moved.range]));
         }
@@ -453,7 +472,7 @@ pub fn is_handing_over(run: &ChangeRun) -> bool {
 /// Fences the skipped nodes again if the final handover lacks a majority. One of them may have
 /// recovered, whereas the node that the change is waiting for may never return.
 pub fn probe_silent_nodes(run: &mut ChangeRun) {
-    if !is_handing_over(run) || new_owners_answer(run) {
+    if !is_handing_over(run) || has_enough_new_owners(run) {
         return;
     }
 
@@ -468,7 +487,7 @@ pub fn probe_silent_nodes(run: &mut ChangeRun) {
 
 /// Returns true if enough new owners of every moving range answer, so that the old ones may
 /// discard: a majority, or all that were not given up.
-fn new_owners_answer(run: &ChangeRun) -> bool {
+fn has_enough_new_owners(run: &ChangeRun) -> bool {
     for moved in run.topology.moves() {
         if run.has_majority(&moved.new) {
             continue;
@@ -487,7 +506,7 @@ fn discard_lost_ranges(run: &mut ChangeRun) {
     for moved in run.topology.moves() {
         // If all new owners were given up, the old ones have the only copies. They keep them for
         // the ring that follows.
-        if !moved.new.is_empty() && run.answering(&moved.new).is_empty() {
+        if !moved.new.is_empty() && run.responsive(&moved.new).is_empty() {
             continue;
         }
         for &loser in moved.old.without(&moved.new).as_slice() {
@@ -518,6 +537,7 @@ fn publish_new_ring(run: &mut ChangeRun) {
     run.publish(record);
 }
 
+/// Returns the new list of voters for `record`, or `None` if it stays the same.
 fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> {
     record.next_voters(&|node| !run.silent.contains(&node), &|node| run.lost_vote.contains(&node))
 }

@@ -71,7 +71,7 @@ impl Rejoin {
     pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
         let targets: BTreeSet<NodeId> = match self.kind {
             RejoinKind::HandOff => [self.node].into(),
-            _ => {
+            RejoinKind::OfflineRestore | RejoinKind::OnlineRestore => {
                 self.ranges(&topology).flat_map(|(_, owners)| owners.as_slice()).copied().collect()
             }
         };
@@ -83,40 +83,49 @@ impl Rejoin {
     /// Starts the next phase once the current one is complete. Returns false if the change has to
     /// wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
-        let node = self.node;
-        let epoch = run.topology.epoch();
-        match (&run.phase, self.kind) {
-            (ChangePhase::Fence, _) if !run.fenced.contains(&node) => {
-                let Some(silent) = run.silent_targets().next() else { return false };
-                run.give_up(silent);
-            }
-            (ChangePhase::Fence, RejoinKind::HandOff) => {
-                let mut plan = StreamPlan::default();
-                for (range, owners) in self.ranges(&run.topology) {
-                    plan.add(StreamKind::Push, &[node], owners.as_slice(), range);
-                }
-                run.stream(plan);
-            }
-            (ChangePhase::Fence, _) => self.start_restoring(run),
-            (ChangePhase::Publishing, _) => return false,
-            (ChangePhase::Stream, _) => run.sync(BTreeMap::new()),
-            (ChangePhase::Sync, RejoinKind::HandOff) => {
-                run.discard([(node, run.topology.foreign_ranges(node).collect())].into());
-            }
-            (ChangePhase::Sync, _) if self.prunes_last => {
-                self.prunes_last = false;
-                let mut plan = StreamPlan::default();
-                for (range, owners) in self.ranges(&run.topology) {
-                    plan.add(StreamKind::Prune, owners.as_slice(), &[node], range);
-                }
-                run.stream(plan);
-            }
-            (ChangePhase::Sync, _) => {
-                run.enter(ChangePhase::Finish, [(node, Request::Restored { epoch })])
+        if run.phase == ChangePhase::Publishing {
+            return false;
+        }
+
+        // The change cannot do without the node itself, so it aborts if the node missed the fence.
+        if run.phase == ChangePhase::Fence && !run.fenced.contains(&self.node) {
+            let Some(silent) = run.silent_targets().next() else { return false };
+            run.give_up(silent);
+            return true;
+        }
+
+        match self.kind {
+            RejoinKind::HandOff => self.advance_hand_off(run),
+            RejoinKind::OfflineRestore | RejoinKind::OnlineRestore => self.advance_restore(run),
+        }
+        true
+    }
+
+    fn advance_hand_off(&self, run: &mut ChangeRun) {
+        match run.phase {
+            ChangePhase::Fence => self.start_pushing(run),
+            ChangePhase::Stream => run.sync(BTreeMap::new()),
+            // The owners have fsynced, so the node can drop its copies.
+            ChangePhase::Sync => {
+                let ranges = run.topology.foreign_ranges(self.node).collect();
+                run.discard(BTreeMap::from([(self.node, ranges)]));
             }
             _ => run.complete(),
         }
-        true
+    }
+
+    fn advance_restore(&mut self, run: &mut ChangeRun) {
+        match run.phase {
+            ChangePhase::Fence => self.start_restoring(run),
+            ChangePhase::Stream => run.sync(BTreeMap::new()),
+            ChangePhase::Sync if self.prunes_last => self.start_pruning(run),
+            // The node has fsynced the restored data, so it can serve reads again.
+            ChangePhase::Sync => {
+                let request = Request::Restored { epoch: run.topology.epoch() };
+                run.enter(ChangePhase::Finish, [(self.node, request)]);
+            }
+            _ => run.complete(),
+        }
     }
 
     /// Handles a silent node: gives up, skips it, or switches donors. `is_new` is false on repeated
@@ -149,40 +158,54 @@ impl Rejoin {
         }
     }
 
+    /// Pushes the node's data outside its ranges to the owners.
+    fn start_pushing(&self, run: &mut ChangeRun) {
+        let mut plan = StreamPlan::default();
+        for (range, owners) in self.ranges(&run.topology) {
+            plan.add(StreamKind::Push, &[self.node], owners.as_slice(), range);
+        }
+        run.stream(plan);
+    }
+
     /// Merges each range from N - W + 1 healthy replicas, which overlap every write quorum. If any
     /// range has fewer, the other replicas also send their remaining data and their floors. Without
     /// the floors, the node could acknowledge a put that the next repair drops, or accept a deleted
     /// value from a late hint.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
-        let is_sound = |owner: &NodeId| {
+        let is_healthy = |owner: &NodeId| {
             *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner)
         };
 
         // One range with too few donors changes the plan for all ranges, so build both plans.
-        let mut from_sound = StreamPlan::default();
-        let mut from_all = StreamPlan::default();
-        let mut is_short = false;
+        let mut healthy_only_plan = StreamPlan::default();
+        let mut salvage_plan = StreamPlan::default();
+        let mut lacks_donors = false;
         for (range, owners) in self.ranges(&run.topology) {
             let needed = owners.len() - Level::Quorum.need(owners.len()) + 1;
             let donors: Replicas =
-                owners.as_slice().iter().copied().filter(is_sound).take(needed).collect();
-            is_short |= donors.len() < needed;
-            from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
-            from_all.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            from_all.add(StreamKind::Salvage, owners.without(&donors).as_slice(), &[node], range);
+                owners.as_slice().iter().copied().filter(is_healthy).take(needed).collect();
+            lacks_donors |= donors.len() < needed;
+
+            healthy_only_plan.add(StreamKind::Merge, donors.as_slice(), &[node], range);
+            healthy_only_plan.add(StreamKind::Prune, donors.as_slice(), &[node], range);
+
+            salvage_plan.add(StreamKind::Merge, donors.as_slice(), &[node], range);
+            salvage_plan.add(
+                StreamKind::Salvage,
+                owners.without(&donors).as_slice(),
+                &[node],
+                range,
+            );
         }
 
         // A silent replica may hold an acknowledged write that the others lack. If the node has
         // lost synced records, its floors could later be mistaken for proof that this write was
         // deleted.
         let is_online = self.kind == RejoinKind::OnlineRestore;
-        let awaited = run.silent_targets().next();
-        if is_short
-            && (is_online || run.lost_vote.contains(&node))
-            && let Some(silent) = awaited
-        {
+        let needs_all_replicas = lacks_donors && (is_online || run.lost_vote.contains(&node));
+        let first_silent = run.silent_targets().next();
+        if needs_all_replicas && let Some(silent) = first_silent {
             run.give_up(silent);
             return;
         }
@@ -195,9 +218,19 @@ impl Rejoin {
             return;
         }
 
-        run.moved.possible_loss = is_short;
-        self.prunes_last = is_short;
-        let plan = if is_short { from_all } else { from_sound };
+        run.moved.possible_loss = lacks_donors;
+        self.prunes_last = lacks_donors;
+        let plan = if lacks_donors { salvage_plan } else { healthy_only_plan };
+        run.stream(plan);
+    }
+
+    /// Prunes the node's ranges against all their replicas: see "Lost deletes" in the module docs.
+    fn start_pruning(&mut self, run: &mut ChangeRun) {
+        self.prunes_last = false;
+        let mut plan = StreamPlan::default();
+        for (range, owners) in self.ranges(&run.topology) {
+            plan.add(StreamKind::Prune, owners.as_slice(), &[self.node], range);
+        }
         run.stream(plan);
     }
 

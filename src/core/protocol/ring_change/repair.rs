@@ -38,7 +38,7 @@ use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
-use crate::types::{NodeId, RangeDigest, Time, Token, TokenRange, Version};
+use crate::types::{Epoch, NodeId, RangeDigest, Time, Token, TokenRange, Version};
 
 /// The state of one repair pass.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ pub struct Repair {
     /// The parts that are being compared, by their first token.
     parts: BTreeMap<Token, DigestPart>,
     /// The parts whose digests differ, and that will not be split further.
-    unequal: Vec<DigestPart>,
+    unequal_parts: Vec<DigestPart>,
     /// The timestamp of the new floors. It is comparable with versions, not with monotonic time.
     floor: Time,
     may_raise_floors: bool,
@@ -80,8 +80,13 @@ struct DigestPart {
 
 impl Repair {
     /// Returns a repair that raises no floor above `floor`.
-    pub fn new(floor: Time, owners_are_equal: bool) -> Repair {
-        Repair { floor, owners_are_equal, ..Repair::default() }
+    pub fn new(floor: Time) -> Repair {
+        Repair { floor, ..Repair::default() }
+    }
+
+    /// Like [`Repair::new`], for owners that are known to hold the same entries.
+    pub fn without_comparison(floor: Time) -> Repair {
+        Repair { owners_are_equal: true, ..Repair::new(floor) }
     }
 
     /// Starts by fencing all nodes.
@@ -94,49 +99,18 @@ impl Repair {
     /// Starts the next phase once the current one is complete. Always returns true: a repair skips
     /// silent nodes.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
-        let epoch = run.topology.epoch();
-        let version = Version { time: self.floor, ..Version::ZERO };
-        let promise = |ranges| Request::Promise { epoch, ranges, version };
-
         match run.phase {
-            ChangePhase::Fence => match run.fence_targets.first() {
-                Some(&silent) if run.fenced.is_empty() => run.give_up(silent),
-                _ => self.start_comparing(run),
-            },
-            ChangePhase::Digest if !self.has_promised => {
-                self.choose_floors();
-                let promises = self.floor_requests(promise);
-                if promises.is_empty() {
-                    self.narrow_down(run);
-                } else {
-                    run.enter(ChangePhase::Promise, promises);
-                }
-            }
-            ChangePhase::Digest => self.narrow_down(run),
+            ChangePhase::Fence => self.start_comparing(run),
+            ChangePhase::Digest if !self.has_promised => self.request_promises(run),
             // Compare again, because an old write may have arrived between the first digests and
             // the promise.
             ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
-            // A floor asserts that everything it covers is durable on all owners. Repeating the
-            // promise forces an fsync, and a node that has lost power since the first one refuses
-            // it, so that no floor is raised.
-            ChangePhase::Stream if self.has_promised => run.sync(self.floor_requests(promise)),
-            ChangePhase::Stream => {
-                run.sync(self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() }))
-            }
-            ChangePhase::Sync if self.may_raise_floors => {
-                run.moved.compared.tombstones =
-                    self.groups.iter().map(|group| group.tombstones).sum();
-                let raises =
-                    self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
-                run.enter(ChangePhase::Finish, raises);
-            }
+            ChangePhase::Digest => self.narrow_down(run),
+            ChangePhase::Stream => self.sync_owners(run),
+            ChangePhase::Sync if self.may_raise_floors => self.raise_floors(run),
             // Expiry needs two owners' clocks, so that a single fast clock cannot destroy a value.
             ChangePhase::Sync if self.has_dead_entries && self.owners().len() > 1 => {
-                let expire = Request::Expire { epoch, by: self.floor };
-                run.enter(
-                    ChangePhase::Finish,
-                    self.owners().into_iter().map(|owner| (owner, expire.clone())),
-                );
+                self.expire_values(run);
             }
             _ => run.complete(),
         }
@@ -155,7 +129,7 @@ impl Repair {
 
     /// Forgets all comparisons, because a node has restarted. The promises stay, and are harmless.
     pub fn on_restart(&mut self) {
-        *self = Repair::new(self.floor, self.owners_are_equal);
+        *self = Repair { owners_are_equal: self.owners_are_equal, ..Repair::new(self.floor) };
     }
 
     /// Records the digests that `from` sent in reply to `request`. `now` is that node's wall clock.
@@ -187,7 +161,16 @@ impl Repair {
         self.groups.iter().flat_map(|group| &group.owners).copied().collect()
     }
 
+    /// Groups the ranges by their owners, and requests the first digests. Aborts if no node has
+    /// answered the fence.
     fn start_comparing(&mut self, run: &mut ChangeRun) {
+        if run.fenced.is_empty()
+            && let Some(&silent) = run.fence_targets.first()
+        {
+            run.give_up(silent);
+            return;
+        }
+
         // A floor declares every missing key deleted. So all data must be at its owners, and all of
         // them must answer.
         self.may_raise_floors =
@@ -212,6 +195,8 @@ impl Repair {
 
         run.moved.left_out = run.silent.clone();
         run.moved.compared.groups = self.groups.len() as u64;
+
+        // Equal owners need neither digests nor streams, so the empty plan leads on to the sync.
         if gets_floor {
             run.stream(StreamPlan::default())
         } else {
@@ -220,9 +205,9 @@ impl Repair {
     }
 
     /// Requests digests for all ranges of the selected groups.
-    fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
+    fn compare_groups(&mut self, run: &mut ChangeRun, is_selected: impl Fn(&OwnerGroup) -> bool) {
         for (index, group) in self.groups.iter().enumerate() {
-            if !selects(group) {
+            if !is_selected(group) {
                 continue;
             }
             // A sole owner has nothing to compare with, but its digest also reports its clock and
@@ -236,7 +221,7 @@ impl Repair {
     /// Requests the digests that are missing, at most `digest_ranges` ranges in one request.
     fn request_digests(&self, run: &mut ChangeRun) {
         let mut batches: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
-        let mut full = Vec::new();
+        let mut full_batches = Vec::new();
         for part in self.parts.values() {
             for owner in &self.groups[part.group].owners {
                 if part.digests.contains_key(owner) {
@@ -244,9 +229,9 @@ impl Repair {
                 }
 
                 let batch = batches.entry(*owner).or_default();
-                let batched: usize = batch.iter().map(|ranges| ranges.len()).sum();
-                if batched + part.ranges.len() > run.limits.digest_ranges {
-                    full.push((*owner, mem::take(batch)));
+                let batch_len: usize = batch.iter().map(|ranges| ranges.len()).sum();
+                if batch_len + part.ranges.len() > run.limits.digest_ranges {
+                    full_batches.push((*owner, mem::take(batch)));
                 }
                 batch.push(Arc::clone(&part.ranges));
                 run.moved.compared.digests += 1;
@@ -254,22 +239,36 @@ impl Repair {
         }
 
         let epoch = run.topology.epoch();
-        let batches = full.into_iter().chain(batches);
+        let batches = full_batches.into_iter().chain(batches);
         run.enter(
             ChangePhase::Digest,
             batches.map(|(owner, groups)| (owner, Request::Digest { epoch, groups })),
         );
     }
 
+    /// Asks the owners of the groups that get a floor to refuse older writes. If there are no such
+    /// groups, continues the comparison.
+    fn request_promises(&mut self, run: &mut ChangeRun) {
+        self.has_promised = true;
+        self.choose_floors();
+
+        let promises = self.promise_requests(run.topology.epoch());
+        if promises.is_empty() {
+            self.narrow_down(run);
+        } else {
+            run.enter(ChangePhase::Promise, promises);
+        }
+    }
+
     /// Chooses the groups that get a floor: those with tombstones, and those in which an owner
     /// missed a floor.
     fn choose_floors(&mut self) {
-        self.has_promised = true;
         if !self.may_raise_floors {
             return;
         }
 
         for (index, group) in self.groups.iter_mut().enumerate() {
+            // Add up the digests of the group's parts, for each owner.
             let mut sums = vec![RangeDigest::default(); group.owners.len()];
             for part in self.parts.values().filter(|part| part.group == index) {
                 for (sum, owner) in sums.iter_mut().zip(&group.owners) {
@@ -282,6 +281,15 @@ impl Repair {
             group.gets_floor = group.tombstones > 0
                 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
         }
+    }
+
+    fn floor_version(&self) -> Version {
+        Version { time: self.floor, ..Version::ZERO }
+    }
+
+    fn promise_requests(&self, epoch: Epoch) -> BTreeMap<NodeId, Request> {
+        let version = self.floor_version();
+        self.floor_requests(|ranges| Request::Promise { epoch, ranges, version })
     }
 
     /// Builds one `request` per owner, covering its ranges that get a floor.
@@ -322,7 +330,7 @@ impl Repair {
                 digests.iter().all(|digest| digest.versions <= run.limits.repair_versions);
             let pieces = cut(&part.ranges, run.limits.repair_parts);
             if is_small || has_empty_owner || pieces.len() < 2 {
-                self.unequal.push(part);
+                self.unequal_parts.push(part);
             } else {
                 self.parts
                     .extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges)));
@@ -335,7 +343,7 @@ impl Repair {
         }
 
         let mut plan = StreamPlan::default();
-        for part in &self.unequal {
+        for part in &self.unequal_parts {
             let owners = &self.groups[part.group].owners;
             // Digests do not say which owner is right, so each one sends to all the others.
             for &range in part.ranges.iter() {
@@ -343,6 +351,37 @@ impl Repair {
             }
         }
         run.stream(plan);
+    }
+
+    /// Makes the owners fsync, because a floor asserts that everything it covers is durable on all
+    /// of them.
+    fn sync_owners(&self, run: &mut ChangeRun) {
+        let epoch = run.topology.epoch();
+        let requests = if self.has_promised {
+            // Repeating the promise forces an fsync, and a node that has lost power since the first
+            // one refuses it, so that no floor is raised.
+            self.promise_requests(epoch)
+        } else {
+            self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })
+        };
+        run.sync(requests);
+    }
+
+    /// Raises the floors of the chosen groups, which lets their owners purge the tombstones.
+    fn raise_floors(&self, run: &mut ChangeRun) {
+        run.moved.compared.tombstones = self.groups.iter().map(|group| group.tombstones).sum();
+
+        let epoch = run.topology.epoch();
+        let version = self.floor_version();
+        let requests = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
+        run.enter(ChangePhase::Finish, requests);
+    }
+
+    /// Tells the owners to replace expired values with tombstones.
+    fn expire_values(&self, run: &mut ChangeRun) {
+        let request = Request::Expire { epoch: run.topology.epoch(), by: self.floor };
+        let requests = self.owners().into_iter().map(|owner| (owner, request.clone()));
+        run.enter(ChangePhase::Finish, requests);
     }
 }
 
@@ -354,10 +393,10 @@ fn new_part(group: usize, ranges: Arc<[TokenRange]>) -> Option<(Token, DigestPar
 /// Sorts disjoint ranges and joins those that touch.
 fn join_adjacent(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
     ranges.sort_unstable();
-    ranges.dedup_by(|next, last| {
-        let touches = last.last.0.checked_add(1) == Some(next.first.0);
+    ranges.dedup_by(|next, previous| {
+        let touches = previous.last.0.checked_add(1) == Some(next.first.0);
         if touches {
-            last.last = next.last;
+            previous.last = next.last;
         }
         touches
     });
@@ -367,7 +406,8 @@ fn join_adjacent(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
 /// Splits `ranges` into at most `max` lists. Returns fewer than two if they cannot be split.
 fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
     let [TokenRange { first, last }] = ranges else {
-        return ranges.chunks(ranges.len().div_ceil(max).max(1)).map(Arc::from).collect();
+        let ranges_per_list = ranges.len().div_ceil(max).max(1);
+        return ranges.chunks(ranges_per_list).map(Arc::from).collect();
     };
 
     // A single range is cut by tokens. The last piece may end at the highest token, so the sums

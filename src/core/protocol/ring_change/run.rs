@@ -141,13 +141,13 @@ impl ChangeRun {
             // The request may have been answered or withdrawn since it became due.
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
             sent.last_sent = self.now;
+
             // A throttled request is retried like a lost one, but its timeout does not start yet.
-            if sent.stream.is_some()
-                && sent.first_sent == Time::NEVER
-                && !self.pace.admit(self.now, sent.to)
-            {
+            let is_paced = sent.stream.is_some() && sent.first_sent == Time::NEVER;
+            if is_paced && !self.pace.admit(self.now, sent.to) {
                 continue;
             }
+
             sent.first_sent = sent.first_sent.min(self.now);
             let request =
                 if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
@@ -166,9 +166,9 @@ impl ChangeRun {
 
     /// Returns true if the phase has nothing left to wait for.
     pub fn is_phase_complete(&self) -> bool {
-        let is_heard = |node| self.fenced.contains(node) || self.silent.contains(node);
+        let is_settled = |node| self.fenced.contains(node) || self.silent.contains(node);
         match self.phase {
-            ChangePhase::Fence => self.fence_targets.iter().all(is_heard),
+            ChangePhase::Fence => self.fence_targets.iter().all(is_settled),
             ChangePhase::Stream => self.finished == self.streams.len(),
             _ => self.inflight.is_empty(),
         }
@@ -221,10 +221,10 @@ impl ChangeRun {
 
     /// Starts the streams of `plan`, except those from or to a silent node.
     pub fn stream(&mut self, plan: StreamPlan) {
-        let answers = |stream: &Stream| {
+        let is_responsive = |stream: &Stream| {
             !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver)
         };
-        self.streams = plan.into_streams(self.topology.epoch()).filter(answers).collect();
+        self.streams = plan.into_streams(self.topology.epoch()).filter(is_responsive).collect();
         self.stream_queue = StreamQueue::new(self.streams.len());
         self.finished = 0;
         self.enter(ChangePhase::Stream, []);
@@ -279,13 +279,8 @@ impl ChangeRun {
     }
 
     /// Queues a request again under a new id, with a fresh timeout.
-    pub fn send_again(&mut self, sent: InflightRequest, is_behind: bool) {
-        self.queue(InflightRequest {
-            is_behind,
-            first_sent: Time::NEVER,
-            last_sent: self.now,
-            ..sent
-        });
+    pub fn send_again(&mut self, sent: InflightRequest) {
+        self.queue(InflightRequest { first_sent: Time::NEVER, last_sent: self.now, ..sent });
     }
 
     fn queue(&mut self, request: InflightRequest) {
@@ -330,19 +325,20 @@ impl ChangeRun {
 
     /// Records a reply to a fence. Ignores other replies.
     pub fn on_fenced(&mut self, from: NodeId, reply: Reply) {
-        if let Reply::Fenced { epoch, condition, newest } = reply
-            && epoch >= self.topology.epoch()
-        {
-            self.fenced.insert(from);
-            self.newest = self.newest.max(newest);
-            if condition.recovering {
-                self.recovering.insert(from);
-            }
-            if condition.lost_vote {
-                self.lost_vote.insert(from);
-            }
-            self.has_foreign_data |= condition.has_foreign_data;
+        let Reply::Fenced { epoch, condition, newest } = reply else { return };
+        if epoch < self.topology.epoch() {
+            return;
         }
+
+        self.fenced.insert(from);
+        self.newest = self.newest.max(newest);
+        if condition.recovering {
+            self.recovering.insert(from);
+        }
+        if condition.lost_vote {
+            self.lost_vote.insert(from);
+        }
+        self.has_foreign_data |= condition.has_foreign_data;
     }
 
     /// Passes the reply to `request` on to the stream with that `index`.
@@ -351,6 +347,7 @@ impl ChangeRun {
         self.continue_stream(index, next);
     }
 
+    /// Sends the `next` request of a stream, or ends the stream if there is none.
     fn continue_stream(&mut self, index: usize, next: Option<(NodeId, Request)>) {
         match next {
             Some((to, request)) => self.send(to, request, Some(index)),
@@ -390,14 +387,14 @@ impl ChangeRun {
     }
 
     /// Returns the nodes of `set` that are not silent.
-    pub fn answering(&self, set: &Replicas) -> Replicas {
+    pub fn responsive(&self, set: &Replicas) -> Replicas {
         set.as_slice().iter().copied().filter(|node| !self.silent.contains(node)).collect()
     }
 
     /// Returns true if a majority of `set` is responsive, or `set` is empty. A majority overlaps
     /// every quorum write.
     pub fn has_majority(&self, set: &Replicas) -> bool {
-        set.is_empty() || self.answering(set).len() >= Level::Quorum.need(set.len())
+        set.is_empty() || self.responsive(set).len() >= Level::Quorum.need(set.len())
     }
 
     /// Returns the silent nodes among the targets of the last fence, ascending.

@@ -7,8 +7,14 @@
 //! Prune:          Page (versions) --> Confirm --> Drop                          --> next page
 //! ```
 //!
-//! Each step is a [`Request`] from the leader, and is skipped if it would be empty. One request is
-//! in flight at a time, and all are idempotent.
+//! - `Page` reads the next entries from the donor, or only their keys and versions.
+//! - `Confirm` asks the receiver which of those versions it lacks, and which it knows are deleted.
+//! - `Drop` removes the deleted ones from the donor.
+//! - `Entries` reads the missing ones from the donor.
+//! - `Absorb` merges entries into the receiver's data.
+//!
+//! `Prune` swaps the roles of the two nodes. Each step is a [`Request`] from the leader, and is
+//! skipped if it would be empty. One request is in flight at a time, and all are idempotent.
 //!
 //! A [floor](crate::protocol#terms) moves with its range. The receiver adopts the donor's promises
 //! before it absorbs anything, and the donor's floors once all pages have arrived. `Salvage`
@@ -20,7 +26,7 @@ use std::sync::Arc;
 
 use super::{PairStats, TransferStats};
 use crate::protocol::message::{Reply, Request};
-use crate::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange};
+use crate::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange, Version};
 
 /// Selects the entries that a stream sends, and those that it counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -74,7 +80,7 @@ impl StreamPlan {
                 epoch,
                 ranges: ranges.into(),
                 cursor: None,
-                more: true,
+                has_more_pages: true,
                 missing: Vec::new(),
             }
         })
@@ -93,7 +99,8 @@ pub struct Stream {
     ranges: Arc<[TokenRange]>,
     /// The last key of the current page. The next page begins after it.
     cursor: Option<Key>,
-    more: bool,
+    /// True until the last page has been read, or the stream is cancelled.
+    has_more_pages: bool,
     /// The keys of the current page that the receiver lacks, and that have yet to be fetched.
     missing: Vec<Key>,
 }
@@ -101,7 +108,7 @@ pub struct Stream {
 impl Stream {
     /// Returns the first request, or `None` if the stream was cancelled.
     pub fn start(&self) -> Option<(NodeId, Request)> {
-        if self.kind == StreamKind::Salvage && self.more {
+        if self.kind == StreamKind::Salvage && self.has_more_pages {
             return Some((
                 self.donor,
                 Request::Floors { epoch: self.epoch, ranges: Arc::clone(&self.ranges) },
@@ -112,24 +119,25 @@ impl Stream {
 
     /// Returns the request for the next page, or `None` after the last.
     fn next_page(&self) -> Option<(NodeId, Request)> {
-        if !self.more {
+        if !self.has_more_pages {
             return None;
         }
 
-        let (lister, _) = self.roles();
         let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
         let ranges = Arc::clone(&self.ranges);
         let after = self.cursor.clone();
-        Some((lister, Request::Page { epoch: self.epoch, ranges, after, values }))
+        Some((self.page_source(), Request::Page { epoch: self.epoch, ranges, after, values }))
     }
 
-    /// Returns the node whose pages are read, and the node that gets them.
-    fn roles(&self) -> (NodeId, NodeId) {
-        if self.kind == StreamKind::Prune {
-            (self.receiver, self.donor)
-        } else {
-            (self.donor, self.receiver)
-        }
+    /// Returns the node whose pages are read. `Prune` checks the receiver's own entries, so its
+    /// pages go the other way.
+    fn page_source(&self) -> NodeId {
+        if self.kind == StreamKind::Prune { self.receiver } else { self.donor }
+    }
+
+    /// Returns the node that the pages are sent to.
+    fn page_target(&self) -> NodeId {
+        if self.kind == StreamKind::Prune { self.donor } else { self.receiver }
     }
 
     /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request,
@@ -140,12 +148,14 @@ impl Stream {
         reply: Reply,
         moved: &mut TransferStats,
     ) -> Option<(NodeId, Request)> {
-        let epoch = self.epoch;
-        let (lister, confirmer) = self.roles();
-
-        let within_page = match (request, reply) {
+        // Each reply leads to the next step for the current page, if one is left.
+        let next_step = match (request, reply) {
+            (Request::Floors { .. }, Reply::Page { floors, .. }) => {
+                self.floors.clone_from(&floors);
+                self.absorb(floors, Vec::new())
+            }
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
-                self.turn_page(entries.last().map(|(key, _)| key), more);
+                self.advance_cursor(entries.last().map(|(key, _)| key), more);
                 // Only the first page carries floors. They are kept for the sync, when all pages
                 // have arrived.
                 if after.is_none() {
@@ -153,67 +163,84 @@ impl Stream {
                 }
                 self.absorb(floors, entries)
             }
-            (Request::Floors { .. }, Reply::Page { floors, .. }) => {
-                self.floors.clone_from(&floors);
-                self.absorb(floors, Vec::new())
-            }
             (Request::Page { .. }, Reply::Versions { versions, more }) => {
-                self.turn_page(versions.last().map(|(key, _)| key), more);
-                if versions.is_empty() {
-                    None
-                } else {
-                    Some((confirmer, Request::Confirm { epoch, versions }))
-                }
+                self.advance_cursor(versions.last().map(|(key, _)| key), more);
+                self.confirm(versions)
             }
             (Request::Confirm { .. }, Reply::Missing { keys, deleted }) => {
-                if self.kind != StreamKind::Prune {
-                    self.missing = keys;
-                }
-                match self.kind {
-                    // The node that lists these keys has missed their deletes, or has lost them.
-                    StreamKind::Repair | StreamKind::Prune if !deleted.is_empty() => {
-                        Some((lister, Request::Drop { epoch, deleted }))
-                    }
-                    _ => self.fetch_missing(),
-                }
+                self.on_missing(keys, deleted)
             }
             (Request::Drop { .. }, Reply::Dropped { dropped }) => {
                 moved.compared.dropped += dropped;
                 self.fetch_missing()
             }
             (Request::Entries { keys, .. }, Reply::Page { entries, more, .. }) => {
-                // With large values, a page may fill up before it covers all requested keys.
-                if more && let Some((last, _)) = entries.last() {
-                    self.missing =
-                        keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
-                }
-                self.absorb(Vec::new(), entries)
+                self.on_entries(keys, entries, more)
             }
-            (
-                Request::Absorb { .. },
-                Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied },
-            ) => {
-                let counted = match self.kind {
-                    StreamKind::Copy => PairStats { keys: arrived, bytes },
-                    StreamKind::Merge | StreamKind::Push | StreamKind::Salvage => {
-                        PairStats { keys: fresh, bytes: fresh_bytes }
-                    }
-                    StreamKind::Repair | StreamKind::Prune => PairStats { keys: applied, bytes },
-                };
-                if counted != PairStats::default() {
-                    moved.add((self.donor, self.receiver), counted);
-                }
+            (Request::Absorb { .. }, reply @ Reply::Absorbed { .. }) => {
+                self.count_absorbed(&reply, moved);
                 self.fetch_missing()
             }
             // The reply does not match the request.
             _ => None,
         };
-        within_page.or_else(|| self.next_page())
+        next_step.or_else(|| self.next_page())
+    }
+
+    /// Handles the result of a `Confirm`: the `keys` that the other node lacks, and the entries
+    /// that its floors prove `deleted`.
+    fn on_missing(
+        &mut self,
+        keys: Vec<Key>,
+        deleted: Vec<(Key, Version)>,
+    ) -> Option<(NodeId, Request)> {
+        if self.kind != StreamKind::Prune {
+            self.missing = keys;
+        }
+
+        // The node that listed these entries has missed their deletes, or has lost them.
+        let drops_deleted = matches!(self.kind, StreamKind::Repair | StreamKind::Prune);
+        if drops_deleted && !deleted.is_empty() {
+            return Some((self.page_source(), Request::Drop { epoch: self.epoch, deleted }));
+        }
+        self.fetch_missing()
+    }
+
+    /// Handles the `entries` that the donor sent when it was asked for `keys`.
+    fn on_entries(
+        &mut self,
+        keys: &[Key],
+        entries: Vec<(Key, Entry)>,
+        more: bool,
+    ) -> Option<(NodeId, Request)> {
+        // With large values, a page may fill up before it covers all requested keys. The keys after
+        // its last one are fetched next.
+        if more && let Some((last, _)) = entries.last() {
+            self.missing = keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
+        }
+        self.absorb(Vec::new(), entries)
+    }
+
+    /// Adds the counters of a [`Reply::Absorbed`] to `moved`. The stream's kind decides which ones.
+    fn count_absorbed(&self, reply: &Reply, moved: &mut TransferStats) {
+        let Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied } = *reply else {
+            return;
+        };
+        let stats = match self.kind {
+            StreamKind::Copy => PairStats { keys: arrived, bytes },
+            StreamKind::Merge | StreamKind::Push | StreamKind::Salvage => {
+                PairStats { keys: fresh, bytes: fresh_bytes }
+            }
+            StreamKind::Repair | StreamKind::Prune => PairStats { keys: applied, bytes },
+        };
+        if stats != PairStats::default() {
+            moved.add((self.donor, self.receiver), stats);
+        }
     }
 
     /// Ends the stream before all its pages are sent.
     pub fn cancel(&mut self) {
-        self.more = false;
+        self.has_more_pages = false;
     }
 
     /// Returns true if `node` is the donor or the receiver.
@@ -221,12 +248,22 @@ impl Stream {
         self.donor == node || self.receiver == node
     }
 
-    fn turn_page(&mut self, last: Option<&Key>, more: bool) {
+    /// Moves past a page whose final key is `last`.
+    fn advance_cursor(&mut self, last: Option<&Key>, more: bool) {
         // An empty page that announces more would be requested forever.
-        self.more = more && last.is_some();
+        self.has_more_pages = more && last.is_some();
         self.cursor = last.cloned();
     }
 
+    /// Returns the request that asks which of `versions` the other node lacks, unless it is empty.
+    fn confirm(&self, versions: Vec<(Key, Version)>) -> Option<(NodeId, Request)> {
+        if versions.is_empty() {
+            return None;
+        }
+        Some((self.page_target(), Request::Confirm { epoch: self.epoch, versions }))
+    }
+
+    /// Returns the request for the entries that the receiver lacks, unless it is empty.
     fn fetch_missing(&mut self) -> Option<(NodeId, Request)> {
         let keys = mem::take(&mut self.missing);
         if keys.is_empty() {
@@ -235,6 +272,7 @@ impl Stream {
         Some((self.donor, Request::Entries { epoch: self.epoch, keys }))
     }
 
+    /// Returns the request that stores `floors` and `entries` at the receiver, unless it is empty.
     fn absorb(
         &self,
         floors: Vec<RangeFloor>,

@@ -45,8 +45,8 @@ impl StreamQueue {
             let index = self.ready.pop_first()?;
             let nodes = [streams[index].donor, streams[index].receiver];
             let is_full = |node: &NodeId| self.load.get(node).is_some_and(|load| *load >= per_node);
-            if let Some(full) = nodes.into_iter().find(is_full) {
-                self.waiting.entry(full).or_default().push(index);
+            if let Some(full_node) = nodes.into_iter().find(is_full) {
+                self.waiting.entry(full_node).or_default().push(index);
                 continue;
             }
 

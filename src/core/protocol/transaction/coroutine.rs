@@ -163,11 +163,14 @@ impl<T> Procedure<T> {
     /// Runs the procedure up to its next demand. `results` answer the last one.
     pub(crate) fn resume(&mut self, clocks: Clocks, results: Vec<StepResult>) -> Demand<T> {
         *self.context.mailbox() = Mailbox { clocks, demand: None, results };
-        if let Poll::Ready(output) =
-            self.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop()))
-        {
+
+        // Only the driver resumes a procedure, so no waker is needed.
+        let mut task_context = task::Context::from_waker(Waker::noop());
+        if let Poll::Ready(output) = self.future.as_mut().poll(&mut task_context) {
             return Demand::Done(output);
         }
+
+        // The mailbox does not know `T`, so convert its `Demand<()>`.
         match self.context.mailbox().demand.take() {
             Some(Demand::Run(phase, steps)) => Demand::Run(phase, steps),
             Some(Demand::Pause(time)) => Demand::Pause(time),

@@ -36,21 +36,25 @@ impl Record {
 
     /// Decodes a record. Returns `None` if `bytes` are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Record> {
-        let [state @ (0 | 1), rest @ ..] = bytes else { return None };
-        let mut rest = rest;
+        let (is_committed, mut rest) = match bytes {
+            [0, rest @ ..] => (false, rest),
+            [1, rest @ ..] => (true, rest),
+            _ => return None,
+        };
+
         let mut keys = Vec::new();
         while !rest.is_empty() {
-            if let (0, &[0, 0, low, high]) = (state, rest) {
-                return Some(Record {
-                    is_committed: false,
-                    keys,
-                    read_windows: u16::from_le_bytes([low, high]),
-                });
+            // A zero length introduces the `read_windows` of a pending record.
+            if !is_committed && let &[0, 0, low, high] = rest {
+                let read_windows = u16::from_le_bytes([low, high]);
+                return Some(Record { is_committed, keys, read_windows });
             }
+
             let length = usize::from(rest.try_get_u16_le().ok()?);
-            keys.push(Key::new(rest.split_off(..length)?).ok()?);
+            let key_bytes = rest.split_off(..length)?;
+            keys.push(Key::new(key_bytes).ok()?);
         }
-        Some(Record { is_committed: *state == 1, keys, read_windows: 0 })
+        Some(Record { is_committed, keys, read_windows: 0 })
     }
 
     /// Returns the step that commits this pending record, provided that it is unchanged.

@@ -62,8 +62,8 @@ impl<'a> Frames<'a> {
     fn decode_next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.rest;
 
-        // Check these even on a partial header, so that the reader rejects other protocols without
-        // waiting.
+        // Check the magic and the version even on a partial header, so that the reader rejects
+        // other protocols without waiting.
         let magic = &bytes[..bytes.len().min(MAGIC.len())];
         if !MAGIC.starts_with(magic) {
             return Err(FrameError::Foreign);
@@ -74,25 +74,27 @@ impl<'a> Frames<'a> {
             return Err(FrameError::Version { found });
         }
 
-        let incomplete =
-            |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
-        let [.., kind, a, b, c, d] =
-            *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
-        let length = u32::from_le_bytes([a, b, c, d]) as usize;
+        let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
+            return Err(FrameError::Incomplete { missing: HEADER_BYTES - bytes.len() });
+        };
+        let [_, _, _, _, kind, length_bytes @ ..] = *header;
+        let length = u32::from_le_bytes(length_bytes) as usize;
         // Check before waiting for the content, or a corrupt length could make a reader buffer
         // gigabytes.
         if length > MAX_CONTENT_BYTES {
             return Err(FrameError::TooLong);
         }
 
-        let end = HEADER_BYTES + length;
-        let (frame, rest) =
-            bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
-        if frame[end..] != xxh3_64(&frame[..end]).to_le_bytes() {
+        let content_end = HEADER_BYTES + length;
+        let frame_end = content_end + CHECKSUM_BYTES;
+        let Some((frame, rest)) = bytes.split_at_checked(frame_end) else {
+            return Err(FrameError::Incomplete { missing: frame_end - bytes.len() });
+        };
+        if frame[content_end..] != xxh3_64(&frame[..content_end]).to_le_bytes() {
             return Err(FrameError::Damaged);
         }
 
-        let content = &frame[HEADER_BYTES..end];
+        let content = &frame[HEADER_BYTES..content_end];
         let frame = match kind {
             Envelope::KIND => Frame::Envelope(decode(content)?),
             PeerList::KIND => Frame::Peers(decode(content)?),

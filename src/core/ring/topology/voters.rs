@@ -21,7 +21,7 @@ pub const MAX_VOTERS: usize = 5;
 pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
     let mut founders: Vec<_> = members.iter().map(|member| member.id).collect();
     founders.sort_unstable();
-    founders.truncate(wanted(founders.len()));
+    founders.truncate(voter_count(founders.len()));
     founders
 }
 
@@ -62,47 +62,49 @@ impl TopologyRecord {
         is_alive: NodeTest,
         has_lost_vote: NodeTest,
     ) -> Option<Vec<NodeId>> {
-        let staying = self.next_members().iter().map(|member| member.id);
-        let eligible: Vec<NodeId> = staying.filter(|node| !has_lost_vote(*node)).collect();
-        let wanted = wanted(eligible.len());
+        let next_members = self.next_members().iter().map(|member| member.id);
+        let eligible: Vec<NodeId> = next_members.filter(|node| !has_lost_vote(*node)).collect();
+        let count = voter_count(eligible.len());
 
-        let mut next: Vec<NodeId> =
+        // Keep the current voters that are still eligible.
+        let mut new_voters: Vec<NodeId> =
             self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
         // If there are too many voters, drop those that are down first.
-        next.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
-        next.truncate(wanted);
+        new_voters.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
+        new_voters.truncate(count);
 
+        // Fill the remaining seats with live members, lowest id first.
         let members = self.members.iter().map(|member| member.id);
-        let mut joining: Vec<NodeId> = members
+        let mut newcomers: Vec<NodeId> = members
             .filter(|node| {
                 eligible.contains(node) && !self.voters.contains(node) && is_alive(*node)
             })
             .collect();
-        joining.sort_unstable();
-        joining.truncate(wanted - next.len());
+        newcomers.sort_unstable();
+        newcomers.truncate(count - new_voters.len());
 
         // Too few live candidates can leave an even count. A newcomer is left out first, and only
         // then a voter.
-        if (next.len() + joining.len()).is_multiple_of(2) {
-            if joining.is_empty() {
-                next.pop();
+        if (new_voters.len() + newcomers.len()).is_multiple_of(2) {
+            if newcomers.is_empty() {
+                new_voters.pop();
             } else {
-                joining.pop();
+                newcomers.pop();
             }
         }
-        next.append(&mut joining);
-        next.sort_unstable();
+        new_voters.append(&mut newcomers);
+        new_voters.sort_unstable();
 
         // The last voter stays until there is another. Otherwise nobody could ever vote again.
-        if next.is_empty() || self.voters.is_empty() || next == self.voters {
+        if new_voters.is_empty() || self.voters.is_empty() || new_voters == self.voters {
             return None;
         }
-        Some(next)
+        Some(new_voters)
     }
 }
 
 /// Returns the largest odd number that exceeds neither `members` nor [`MAX_VOTERS`], or 0.
-fn wanted(members: usize) -> usize {
+fn voter_count(members: usize) -> usize {
     let max = members.min(MAX_VOTERS);
     if max.is_multiple_of(2) { max.saturating_sub(1) } else { max }
 }

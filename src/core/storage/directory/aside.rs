@@ -5,7 +5,7 @@
 //! kvsim never loads or removes such a directory. A new node does the same with an existing
 //! directory of its name.
 
-use super::{Directory, rewrite, shown};
+use super::{Directory, display_path, rewrite};
 use crate::storage::disk::if_found;
 use crate::storage::wal::Wal;
 use crate::storage::wal::files::FileName;
@@ -70,11 +70,12 @@ impl Directory {
     }
 
     fn has_foreign_files(&self, label: &str) -> bool {
-        self.disk
-            .list(label)
-            .is_ok_and(|names| names.iter().any(|name| FileName::parse(name).is_none()))
+        let Ok(files) = self.disk.list(label) else { return false };
+        files.iter().any(|file| FileName::parse(file).is_none())
     }
 
+    /// Moves the directory `label` aside, and adds a notice that says `why`. Returns `true` if it
+    /// existed.
     fn move_with_note(&self, label: &str, why: &str) -> Result<bool, StorageError> {
         // The disk resolves the name, because some file systems ignore case.
         let listing = if_found(self.disk.list(label))
@@ -83,22 +84,21 @@ impl Directory {
             return Ok(false);
         }
 
-        let has = |name: &str| {
-            self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error))
-        };
         // An undo replays the session on a copy of the files, and the first run already saved the
         // original.
-        if has(rewrite::BEGUN)?
-            && has(&format!("{}/", aside_name(label, 1)))?
-            && !self.has_foreign_files(label)
-        {
+        let exists = |entry: &str| {
+            self.disk.contains(entry).map_err(|error| StorageError::reading(label, 0, &error))
+        };
+        let first_aside = format!("{}/", aside_name(label, 1));
+        let is_already_saved = exists(rewrite::BEGUN)? && exists(&first_aside)?;
+        if is_already_saved && !self.has_foreign_files(label) {
             Wal::remove(&*self.disk, label)?;
             return Ok(true);
         }
 
-        let place = self.move_aside(label)?;
+        let new_path = self.move_aside(label)?;
         let note = format!(
-            "the directory {label} {why}, so it was moved to {place}; delete it if you do not \
+            "the directory {label} {why}, so it was moved to {new_path}; delete it if you do not \
              need it"
         );
         lock(&self.aside).notes.push(note);
@@ -107,10 +107,11 @@ impl Directory {
 
     /// Moves a node's directory aside, atomically and durably. Returns the new path for display.
     fn move_aside(&self, label: &str) -> Result<String, StorageError> {
-        let names = self.disk.list("").map_err(|error| StorageError::reading(label, 0, &error))?;
+        let entries =
+            self.disk.list("").map_err(|error| StorageError::reading(label, 0, &error))?;
         // Some file systems ignore case.
-        let is_free = |name: &String| {
-            !names.iter().any(|taken| taken.trim_end_matches('/').eq_ignore_ascii_case(name))
+        let is_free = |candidate: &String| {
+            !entries.iter().any(|entry| entry.trim_end_matches('/').eq_ignore_ascii_case(candidate))
         };
         let mut candidates = (1..).map(|number| aside_name(label, number));
         let aside = candidates.find(is_free).expect("the candidates never end");
@@ -120,7 +121,7 @@ impl Directory {
             disk.rename(label, &aside)?;
             disk.sync_dir("")
         })?;
-        Ok(shown(&self.path.join(aside)))
+        Ok(display_path(&self.path.join(aside)))
     }
 }
 

@@ -63,19 +63,23 @@ impl ClosedWals {
         found: WalState,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
-        // An older topology cannot be checked, because the marker has only the last one of each
-        // WAL.
-        let explains =
-            |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
-        let has_foreign_topology = !self.wals.is_empty() && !self.wals.values().any(explains);
-        let has_grown = self
-            .wals
-            .get(label)
-            .is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
-        if has_foreign_topology || has_grown && !is_recovering {
+        let has_grown = match self.wals.get(label) {
+            Some(closed) => (found.epoch, found.sequence) > (closed.epoch, closed.sequence),
+            None => false,
+        };
+        if self.is_foreign_topology(found) || (has_grown && !is_recovering) {
             return Err(StorageError::FromCopy { label: label.to_owned() });
         }
         Ok(())
+    }
+
+    /// Returns `true` if the marker proves that no WAL had the topology of `found`.
+    fn is_foreign_topology(&self, found: WalState) -> bool {
+        // An older topology cannot be checked, because the marker has only the last one of each
+        // WAL.
+        let may_have_had =
+            |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
+        self.is_known() && !self.wals.values().any(may_have_had)
     }
 }
 

@@ -11,7 +11,7 @@ use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::Path;
 
-use super::{LOCK, read_text, shown};
+use super::{LOCK, display_path, read_text};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, RealDisk, if_found};
 use crate::types::sync::process::OwnerProcess;
@@ -19,7 +19,8 @@ use crate::types::sync::process::OwnerProcess;
 /// The lock on a data directory, released on drop.
 #[derive(Debug)]
 pub(super) struct DirLock {
-    locked: Vec<File>,
+    /// The directory itself where it can be locked, and LOCK.
+    files: Vec<File>,
     owner: OwnerProcess,
 }
 
@@ -27,17 +28,19 @@ impl DirLock {
     /// Takes the lock and writes this process's id into LOCK, for the error message of the next
     /// process.
     pub(super) fn acquire(disk: &RealDisk, path: &Path) -> Result<DirLock, StorageError> {
-        let failed = |error| StorageError::creating(&shown(&path.join(LOCK)), &error);
+        let lock_error = |error| StorageError::creating(&display_path(&path.join(LOCK)), &error);
         let in_use = || {
-            let pid =
-                read_text(disk, LOCK, MAX_PID_BYTES).ok().and_then(|text| text.trim().parse().ok());
-            StorageError::InUse { directory: shown(path), pid }
+            let pid = match read_text(disk, LOCK, MAX_PID_BYTES) {
+                Ok(text) => text.trim().parse().ok(),
+                Err(_) => None,
+            };
+            StorageError::InUse { directory: display_path(path), pid }
         };
 
-        let mut lock = DirLock { locked: Vec::new(), owner: OwnerProcess::current() };
-        if let Some(root) = disk.open_root().map_err(failed)? {
+        let mut lock = DirLock { files: Vec::new(), owner: OwnerProcess::current() };
+        if let Some(root) = disk.open_root().map_err(lock_error)? {
             match root.try_lock() {
-                Ok(()) => lock.locked.push(root),
+                Ok(()) => lock.files.push(root),
                 Err(TryLockError::WouldBlock) => return Err(in_use()),
                 // Some network file systems lock only files.
                 Err(TryLockError::Error(_)) => {}
@@ -46,21 +49,21 @@ impl DirLock {
 
         // If LOCK is a link, writing the pid would overwrite another file. LOCK holds no data, so
         // replace it.
-        if if_found(disk.is_plain(LOCK)).map_err(failed)? == Some(false) {
-            disk.remove(LOCK).map_err(failed)?;
+        if if_found(disk.is_plain(LOCK)).map_err(lock_error)? == Some(false) {
+            disk.remove(LOCK).map_err(lock_error)?;
         }
-        let mut file = disk.open_lock_file(LOCK).map_err(failed)?;
+        let mut file = disk.open_lock_file(LOCK).map_err(lock_error)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(in_use()),
-            Err(TryLockError::Error(error)) => return Err(failed(error)),
+            Err(TryLockError::Error(error)) => return Err(lock_error(error)),
         }
 
         let pid = format!("{}\n", std::process::id());
-        let written = file.set_len(0).and_then(|()| file.write_all(pid.as_bytes()));
+        let result = file.set_len(0).and_then(|()| file.write_all(pid.as_bytes()));
         // Pushed before the error is returned, so that dropping `lock` unlocks the file explicitly.
-        lock.locked.push(file);
-        written.map_err(failed)?;
+        lock.files.push(file);
+        result.map_err(lock_error)?;
         Ok(lock)
     }
 }
@@ -70,7 +73,7 @@ impl Drop for DirLock {
     /// calls `exec`. A forked child must not unlock for its parent.
     fn drop(&mut self) {
         if self.owner.is_current() {
-            for file in self.locked.iter().rev() {
+            for file in self.files.iter().rev() {
                 // If this fails, closing the file releases the lock.
                 let _ = file.unlock();
             }

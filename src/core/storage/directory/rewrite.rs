@@ -23,9 +23,9 @@ use crate::types::check_label;
 pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut files = disk.list("")?;
     files.retain(|name| is_cluster_file(name));
-    for node in node_dirs(disk)? {
-        let wals = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
-        files.extend(wals.map(|name| format!("{node}/{name}")));
+    for dir in node_dirs(disk)? {
+        let wals = disk.list(&dir)?.into_iter().filter(|name| FileName::parse(name).is_some());
+        files.extend(wals.map(|name| format!("{dir}/{name}")));
     }
     Ok(files)
 }
@@ -75,22 +75,32 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     }
 
     if disk.contains(BEGUN)? {
-        if !has_old_format(disk)? {
-            // The current files may be the only copy.
-            return Err(io::Error::other(format!(
-                "{BEGUN} exists, but the old files in {OLD} are missing"
-            )));
-        }
-        for name in files(disk)? {
-            disk.remove(&name)?;
-        }
-        sync_dirs(disk)?;
-        // Remove the marker before restoring old files, or a repeated recovery would delete them as
-        // new ones.
-        disk.remove(BEGUN)?;
-        disk.sync_dir("")?;
+        remove_new_files(disk)?;
     }
+    restore_old_files(disk)
+}
 
+/// Removes the files written since [`begin`], and then its marker.
+fn remove_new_files(disk: &dyn Disk) -> io::Result<()> {
+    if !has_old_format(disk)? {
+        // The current files may be the only copy.
+        return Err(io::Error::other(format!(
+            "{BEGUN} exists, but the old files in {OLD} are missing"
+        )));
+    }
+    for name in files(disk)? {
+        disk.remove(&name)?;
+    }
+    sync_dirs(disk)?;
+
+    // Remove the marker before restoring old files, or a repeated recovery would delete them as new
+    // ones.
+    disk.remove(BEGUN)?;
+    disk.sync_dir("")
+}
+
+/// Moves the files in `_UNDO/` back, and removes that directory.
+fn restore_old_files(disk: &dyn Disk) -> io::Result<()> {
     // The moves into `_UNDO/` must be durable before the moves back.
     disk.sync_dir(OLD)?;
     for old in disk.list(OLD)? {
@@ -122,11 +132,12 @@ pub fn clean_up(disk: &dyn Disk) -> io::Result<()> {
 
 /// Durably creates the node directory that contains the file `name`.
 pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
-    let Some((node, _)) = name.split_once('/') else { return Ok(()) };
-    disk.create_dir(node)?;
+    let Some((dir, _)) = name.split_once('/') else { return Ok(()) };
+    disk.create_dir(dir)?;
     disk.sync_dir("")
 }
 
+/// Returns `true` if a rewrite has left files behind for [`recover`].
 pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     if !disk.contains(&format!("{OLD}/"))? && !disk.contains(DONE)? {
         return Ok(false);
@@ -140,8 +151,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
 /// moved it there.
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
-        Some((node, file)) if check_label(node).is_ok() && FileName::parse(file).is_some() => {
-            Some(format!("{node}/{file}"))
+        Some((dir, file)) if check_label(dir).is_ok() && FileName::parse(file).is_some() => {
+            Some(format!("{dir}/{file}"))
         }
         None if is_cluster_file(old) => Some(old.to_owned()),
         _ => None,
@@ -166,10 +177,10 @@ fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
 /// Fsyncs the data directory and the node directories. Removes empty ones, which would look like
 /// lost WALs.
 fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
-    for node in node_dirs(disk)? {
-        disk.sync_dir(&node)?;
-        if disk.list(&node)?.is_empty() {
-            disk.remove_dir_all(&node)?;
+    for dir in node_dirs(disk)? {
+        disk.sync_dir(&dir)?;
+        if disk.list(&dir)?.is_empty() {
+            disk.remove_dir_all(&dir)?;
         }
     }
     disk.sync_dir("")

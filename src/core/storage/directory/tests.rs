@@ -341,8 +341,8 @@ fn creation_is_atomic_across_crashes() {
 
     let (mut new, mut whole) = (0, 0);
     for (context, image) in states {
-        let names = image.list("").unwrap();
-        if names.contains(&FORMAT.to_owned()) {
+        let entries = image.list("").unwrap();
+        if entries.contains(&FORMAT.to_owned()) {
             whole += 1;
         } else {
             new += 1;
@@ -350,15 +350,15 @@ fn creation_is_atomic_across_crashes() {
         let labels = start(Arc::new(FaultyDisk::new(Arc::new(image.clone())))).unwrap();
         assert_eq!(labels, ["node1", "node2"], "{context}");
         // Data that was served survives any later power loss.
-        for (name, image) in images(&image) {
+        for (crash_kind, image) in images(&image) {
             let (directory, labels) = Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
-            assert!(!directory.is_new, "{context}; then {name}");
-            assert_eq!(labels, ["node1", "node2"], "{context}; then {name}");
+            assert!(!directory.is_new, "{context}; then {crash_kind}");
+            assert_eq!(labels, ["node1", "node2"], "{context}; then {crash_kind}");
             for label in labels {
                 assert_eq!(
                     image.dump()[&format!("{label}/log")],
                     b"the first topology",
-                    "{context}; then {name}"
+                    "{context}; then {crash_kind}"
                 );
             }
         }

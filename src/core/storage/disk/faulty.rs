@@ -70,7 +70,7 @@ impl FaultyDisk {
     /// Sets the free space, or removes the limit. An append that does not fit writes what fits and
     /// then fails.
     pub fn set_room(&self, bytes: Option<u64>) {
-        lock(&self.state).room = bytes;
+        lock(&self.state).free_bytes = bytes;
     }
 
     /// Sets how fsyncs of files and directories fail from now on.
@@ -80,7 +80,9 @@ impl FaultyDisk {
 
     /// Sets how fsyncs fail after `good` more have succeeded.
     pub fn fail_syncs_after(&self, good: u64, fault: SyncFault) {
-        lock(&self.state).sync = (good, fault);
+        let mut state = lock(&self.state);
+        state.good_syncs = good;
+        state.sync_fault = fault;
     }
 
     /// Sets how reads fail from now on.
@@ -90,7 +92,9 @@ impl FaultyDisk {
 
     /// Sets how reads fail after `good` more have succeeded.
     pub fn fail_reads_after(&self, good: u64, fault: ReadFault) {
-        lock(&self.state).read = (good, fault);
+        let mut state = lock(&self.state);
+        state.good_reads = good;
+        state.read_fault = fault;
     }
 
     /// Simulates bit rot: reads of an open file see one flipped bit. The file itself is unchanged.
@@ -104,8 +108,8 @@ impl FaultyDisk {
     /// or replaced.
     pub fn take_rot(&self) -> Option<(String, u64, u64)> {
         let mut state = lock(&self.state);
-        let BitFlip { file: rotten, offset, bit } = state.rot.take()?;
-        let (name, _) = state.files.iter().find(|(_, file)| Arc::ptr_eq(file, &rotten))?;
+        let BitFlip { file: flipped_file, offset, bit } = state.rot.take()?;
+        let (name, _) = state.files.iter().find(|(_, file)| Arc::ptr_eq(file, &flipped_file))?;
         Some((name.clone(), offset, bit))
     }
 
@@ -117,9 +121,11 @@ impl FaultyDisk {
     /// Clears all space, read and fsync faults. Lost data stays lost.
     pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
-        state.room = None;
-        state.sync = (0, SyncFault::None);
-        state.read = (0, ReadFault::None);
+        state.free_bytes = None;
+        state.good_syncs = 0;
+        state.sync_fault = SyncFault::None;
+        state.good_reads = 0;
+        state.read_fault = ReadFault::None;
         for synced in state.files.values() {
             lock(synced).is_lying = false;
         }
@@ -220,13 +226,13 @@ impl FaultyDisk {
     }
 
     fn wrap(&self, name: &str, inner: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
-        let new = SyncState { bytes: inner.size()?, is_lying: false };
+        let initial_state = SyncState { bytes: inner.size()?, is_lying: false };
         // A known file keeps its state. Otherwise opening it again would make its unsynced bytes
         // durable.
         let synced = lock(&self.state)
             .files
             .entry(name.to_owned())
-            .or_insert_with(|| Arc::new(Mutex::new(new)))
+            .or_insert_with(|| Arc::new(Mutex::new(initial_state)))
             .clone();
         Ok(Arc::new(FaultyFile { inner, synced, state: Arc::clone(&self.state) }))
     }
@@ -254,6 +260,9 @@ impl Disk for FaultyDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         step(&self.state, || {
             self.inner.rename(from, to)?;
+
+            // A renamed file keeps its sync state. A renamed directory must have been synced, so
+            // its files are forgotten.
             let files = &mut lock(&self.state).files;
             let moved = files.remove(from);
             files.retain(|name, _| name != to && !is_inside(name, from));
@@ -290,16 +299,21 @@ impl Disk for FaultyDisk {
 
 #[derive(Debug, Default)]
 struct FaultState {
-    room: Option<u64>,
-    /// The number of fsyncs that still succeed, and the fault after them.
-    sync: (u64, SyncFault),
-    /// The number of reads that still succeed, and the fault after them.
-    read: (u64, ReadFault),
+    /// The free space; `None` if it is unlimited.
+    free_bytes: Option<u64>,
+    /// The number of fsyncs that still succeed before `sync_fault` applies.
+    good_syncs: u64,
+    sync_fault: SyncFault,
+    /// The number of reads that still succeed before `read_fault` applies.
+    good_reads: u64,
+    read_fault: ReadFault,
     rot: Option<BitFlip>,
     hides_read_faults: bool,
+    /// The step during which the machine crashes, and how much of that step takes effect.
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
     has_crashed: bool,
+    /// The files that the wrapper has opened, by name.
     files: BTreeMap<String, Arc<Mutex<SyncState>>>,
 }
 
@@ -333,31 +347,39 @@ impl FaultState {
     /// Counts an append of `length` bytes. Returns how many of them reach the disk, and the result
     /// to report.
     fn next_append(&mut self, length: usize) -> io::Result<(usize, io::Result<()>)> {
-        let fits = self.room.map_or(length, |room| room.min(length as u64) as usize);
         match self.next_step()? {
-            Some(CrashEffect::Nothing) => Err(crash()),
-            Some(CrashEffect::Half) => Ok((length / 2, Err(crash()))),
-            Some(CrashEffect::Whole) => Ok((length, Err(crash()))),
-            None => {
-                self.room = self.room.map(|room| room - fits as u64);
-                let result =
-                    if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) };
-                Ok((fits, result))
-            }
+            Some(CrashEffect::Nothing) => return Err(crash()),
+            Some(CrashEffect::Half) => return Ok((length / 2, Err(crash()))),
+            Some(CrashEffect::Whole) => return Ok((length, Err(crash()))),
+            None => {}
         }
+
+        if let Some(free_bytes) = &mut self.free_bytes {
+            if *free_bytes < length as u64 {
+                let written_bytes = std::mem::take(free_bytes) as usize;
+                return Ok((written_bytes, Err(ErrorKind::StorageFull.into())));
+            }
+            *free_bytes -= length as u64;
+        }
+        Ok((length, Ok(())))
     }
 
+    /// Counts a read, and returns its fault.
     fn next_read(&mut self) -> io::Result<ReadFault> {
         self.check_alive()?;
         if self.hides_read_faults {
             return Ok(ReadFault::None);
         }
-        let (good, fault) = self.read;
-        self.read.0 = good.saturating_sub(1);
-        if (good, fault) == (0, ReadFault::Once) {
-            self.read.1 = ReadFault::None;
+        if self.good_reads > 0 {
+            self.good_reads -= 1;
+            return Ok(ReadFault::None);
         }
-        Ok(if good == 0 { fault } else { ReadFault::None })
+
+        let fault = self.read_fault;
+        if fault == ReadFault::Once {
+            self.read_fault = ReadFault::None;
+        }
+        Ok(fault)
     }
 
     /// Returns the offset and the bit that a read of `file` sees flipped.
@@ -369,12 +391,16 @@ impl FaultState {
         Some((rot.offset, rot.bit))
     }
 
+    /// Counts an fsync, and returns its result.
     fn next_sync(&mut self) -> io::Result<()> {
-        let (good, fault) = self.sync;
-        self.sync.0 = good.saturating_sub(1);
-        match if good == 0 { fault } else { SyncFault::None } {
+        if self.good_syncs > 0 {
+            self.good_syncs -= 1;
+            return Ok(());
+        }
+
+        match self.sync_fault {
             SyncFault::None => return Ok(()),
-            SyncFault::OnceThenLie => self.sync.1 = SyncFault::None,
+            SyncFault::OnceThenLie => self.sync_fault = SyncFault::None,
             SyncFault::Always => {}
         }
         Err(io::Error::other("injected sync failure"))
@@ -424,12 +450,18 @@ impl DiskFile for FaultyFile {
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         step(&self.state, || {
-            if lock(&self.state).room.is_some_and(|room| room < bytes.len() as u64) {
+            if lock(&self.state)
+                .free_bytes
+                .is_some_and(|free_bytes| free_bytes < bytes.len() as u64)
+            {
                 return Err(ErrorKind::StorageFull.into());
             }
             self.inner.rewrite(offset, bytes)?;
+
+            // Fsyncs work again once all unsynced bytes have been rewritten.
             let mut synced = lock(&self.synced);
-            if offset <= synced.bytes && offset + bytes.len() as u64 == self.inner.size()? {
+            let end = offset + bytes.len() as u64;
+            if offset <= synced.bytes && end == self.inner.size()? {
                 synced.is_lying = false;
             }
             Ok(())
@@ -445,9 +477,9 @@ impl DiskFile for FaultyFile {
         match fault {
             ReadFault::None => {
                 self.inner.read_at(offset, buffer)?;
-                if let Some((at, bit)) = rot
-                    && let Some(byte) =
-                        at.checked_sub(offset).and_then(|index| buffer.get_mut(index as usize))
+                if let Some((rot_offset, bit)) = rot
+                    && let Some(index) = rot_offset.checked_sub(offset)
+                    && let Some(byte) = buffer.get_mut(index as usize)
                 {
                     *byte ^= 1 << bit;
                 }

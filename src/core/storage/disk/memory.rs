@@ -16,7 +16,9 @@ use crate::types::sync::{Arc, Mutex};
 
 /// Files in memory. A clone shares the files; an image from an `after_*` method shares nothing.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryDisk(Arc<Mutex<DirTree>>);
+pub struct MemoryDisk {
+    tree: Arc<Mutex<DirTree>>,
+}
 
 impl MemoryDisk {
     /// Creates an empty disk.
@@ -28,24 +30,20 @@ impl MemoryDisk {
     /// more durable.
     #[must_use]
     pub fn after_kill(&self) -> MemoryDisk {
-        let original = lock(&self.0);
+        let original = lock(&self.tree);
         let mut tree = original.clone();
-        let entries = tree.visible.0.values_mut().chain(tree.durable.0.values_mut());
-        let pending = tree.pending.iter_mut().filter_map(|(_, change)| match change {
-            DirChange::Create(inode) => Some(inode),
-            _ => None,
-        });
 
-        // All references to one file get the same copy. `original` keeps the files alive, so no
-        // address is reused.
+        // The clone still shares its files with the original, so copy them. All references to one
+        // file get the same copy. `original` keeps the files alive, so no address is reused.
         let mut copies = BTreeMap::new();
-        for file in entries.chain(pending).flatten() {
+        for inode in tree.inodes_mut() {
+            let Inode::File(file) = inode else { continue };
             let copy = copies
                 .entry(Arc::as_ptr(file))
                 .or_insert_with(|| Arc::new(Mutex::new(lock(file).clone())));
             *file = Arc::clone(copy);
         }
-        MemoryDisk(Arc::new(Mutex::new(tree)))
+        MemoryDisk { tree: Arc::new(Mutex::new(tree)) }
     }
 
     /// Returns the disk after a power loss: the synced bytes of the files whose names were synced
@@ -66,7 +64,7 @@ impl MemoryDisk {
     /// a directory for which `choose` returns `true`.
     #[must_use]
     pub fn after_power_loss_choosing(&self, choose: &mut dyn FnMut() -> bool) -> MemoryDisk {
-        let tree = lock(&self.0);
+        let tree = lock(&self.tree);
         let mut entries = tree.durable.clone();
         for (name, change) in &tree.pending {
             if choose() {
@@ -75,15 +73,17 @@ impl MemoryDisk {
         }
 
         let image = MemoryDisk::new();
-        // A directory sorts before its entries, so this drops everything below a directory that was
-        // lost.
-        for (name, inode) in &entries.0 {
-            if lock(&image.0).visible.check_dir(parent(name)).is_ok() {
-                image.insert_durable(
-                    name,
-                    inode.as_ref().map(|file| synced_file(lock(file).durable())),
-                );
+        for (name, inode) in &entries.inodes {
+            // A directory sorts before its entries, so this drops everything below a directory that
+            // was lost.
+            if !lock(&image.tree).visible.is_dir(parent(name)) {
+                continue;
             }
+            let inode = match inode {
+                Inode::File(file) => Inode::File(synced_file(lock(file).durable())),
+                Inode::Directory => Inode::Directory,
+            };
+            image.insert_durable(name, inode);
         }
         image
     }
@@ -91,7 +91,7 @@ impl MemoryDisk {
     /// Simulates a power loss in place, for the entries of `dir` only. Keeps each unsynced change
     /// for which `choose` returns `true`, and returns the number lost.
     pub fn lose_unsynced_names(&self, dir: &str, choose: &mut dyn FnMut() -> bool) -> u64 {
-        let DirTree { visible, durable, pending } = &mut *lock(&self.0);
+        let DirTree { visible, durable, pending } = &mut *lock(&self.tree);
         let mut lost = 0;
         for (name, change) in pending.extract_if(.., |(name, _)| parent(name) == dir) {
             if choose() {
@@ -101,69 +101,62 @@ impl MemoryDisk {
             }
         }
 
-        visible.0.retain(|name, _| parent(name) != dir);
-        let kept = durable.0.iter().filter(|(name, _)| parent(name) == dir);
-        visible.0.extend(kept.map(|(name, inode)| (name.clone(), inode.clone())));
+        // Only the durable entries of `dir` remain visible.
+        visible.inodes.retain(|name, _| parent(name) != dir);
+        for (name, inode) in &durable.inodes {
+            if parent(name) == dir {
+                visible.inodes.insert(name.clone(), inode.clone());
+            }
+        }
         lost
     }
 
     /// Returns the bytes of all files, by name.
     pub fn dump(&self) -> BTreeMap<String, Vec<u8>> {
-        let files = |(name, inode): (&String, &Inode)| {
-            Some((name.clone(), lock(inode.as_ref()?).bytes.clone()))
-        };
-        lock(&self.0).visible.0.iter().filter_map(files).collect()
+        let mut files = BTreeMap::new();
+        for (name, inode) in &lock(&self.tree).visible.inodes {
+            if let Inode::File(file) = inode {
+                files.insert(name.clone(), lock(file).bytes.clone());
+            }
+        }
+        files
     }
 
     /// Creates or replaces a file and its directory, durably.
     pub fn plant(&self, name: &str, bytes: &[u8]) {
         if let Some((dir, _)) = name.rsplit_once('/') {
-            self.insert_durable(dir, None);
+            self.insert_durable(dir, Inode::Directory);
         }
-        self.insert_durable(name, Some(synced_file(bytes.to_vec())));
+        self.insert_durable(name, Inode::File(synced_file(bytes.to_vec())));
     }
 
     fn insert_durable(&self, name: &str, inode: Inode) {
-        let mut tree = lock(&self.0);
-        tree.visible.0.insert(name.to_owned(), inode.clone());
-        tree.durable.0.insert(name.to_owned(), inode);
-    }
-
-    /// Changes the entry `name`, if `check` passes.
-    fn change(
-        &self,
-        name: &str,
-        change: DirChange,
-        check: impl Fn(&DirEntries) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let mut tree = lock(&self.0);
-        check(&tree.visible)?;
-        tree.visible.apply(name, &change);
-        tree.pending.push((name.to_owned(), change));
-        Ok(())
+        let mut tree = lock(&self.tree);
+        tree.visible.inodes.insert(name.to_owned(), inode.clone());
+        tree.durable.inodes.insert(name.to_owned(), inode);
     }
 }
 
 impl Disk for MemoryDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = synced_file(Vec::new());
-        self.change(name, DirChange::Create(Some(Arc::clone(&file))), |entries| {
-            entries.check_free(name)
-        })?;
+        let mut tree = lock(&self.tree);
+        tree.visible.check_free(name)?;
+        tree.change(name, DirChange::Create(Inode::File(Arc::clone(&file))));
         Ok(file)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(lock(&self.0).visible.file(name)?)
+        Ok(lock(&self.tree).visible.file(name)?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let tree = lock(&self.0);
+        let tree = lock(&self.tree);
         tree.visible.check_dir(dir)?;
         let mut names = Vec::new();
-        for (name, inode) in tree.visible.0.iter().filter(|(name, _)| parent(name) == dir) {
+        for (name, inode) in tree.visible.inodes.iter().filter(|(name, _)| parent(name) == dir) {
             let last_part = name[dir.len()..].trim_start_matches('/').to_owned();
-            let is_dir = inode.is_none();
+            let is_dir = matches!(inode, Inode::Directory);
             names.push(if is_dir { last_part + "/" } else { last_part });
         }
         names.sort_unstable();
@@ -171,29 +164,41 @@ impl Disk for MemoryDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.change(dir, DirChange::Create(None), |entries| {
-            entries.check_dir(dir).or_else(|_| entries.check_free(dir))
-        })
+        let mut tree = lock(&self.tree);
+        if !tree.visible.is_dir(dir) {
+            tree.visible.check_free(dir)?;
+        }
+        tree.change(dir, DirChange::Create(Inode::Directory));
+        Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let check = |entries: &DirEntries| match entries.check_dir(from) {
-            Ok(()) => entries.check_free(to),
-            Err(_) => entries.file(from).and(entries.check_dir(parent(to))),
-        };
-        self.change(to, DirChange::RenameFrom(from.to_owned()), check)
+        let mut tree = lock(&self.tree);
+        // A file may replace another, but a directory needs a free name.
+        if tree.visible.is_dir(from) {
+            tree.visible.check_free(to)?;
+        } else {
+            tree.visible.file(from)?;
+            tree.visible.check_dir(parent(to))?;
+        }
+        tree.change(to, DirChange::RenameFrom(from.to_owned()));
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.change(name, DirChange::Remove, |entries| entries.file(name).map(drop))
+        let mut tree = lock(&self.tree);
+        tree.visible.file(name)?;
+        tree.change(name, DirChange::Remove);
+        Ok(())
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        self.change(dir, DirChange::Remove, |_| Ok(()))
+        lock(&self.tree).change(dir, DirChange::Remove);
+        Ok(())
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        let DirTree { visible, durable, pending } = &mut *lock(&self.0);
+        let DirTree { visible, durable, pending } = &mut *lock(&self.tree);
         visible.check_dir(dir)?;
         for (name, change) in pending.extract_if(.., |(name, _)| parent(name) == dir) {
             durable.apply(&name, &change);
@@ -212,8 +217,28 @@ struct DirTree {
     pending: Vec<(String, DirChange)>,
 }
 
-/// A file, or `None` for a directory.
-type Inode = Option<Arc<Mutex<FileContent>>>;
+impl DirTree {
+    /// Changes the entry `name` visibly, but not yet durably.
+    fn change(&mut self, name: &str, change: DirChange) {
+        self.visible.apply(name, &change);
+        self.pending.push((name.to_owned(), change));
+    }
+
+    /// Returns every reference to an inode: visible, durable or pending.
+    fn inodes_mut(&mut self) -> impl Iterator<Item = &mut Inode> {
+        let pending = self.pending.iter_mut().filter_map(|(_, change)| match change {
+            DirChange::Create(inode) => Some(inode),
+            _ => None,
+        });
+        self.visible.inodes.values_mut().chain(self.durable.inodes.values_mut()).chain(pending)
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Inode {
+    File(Arc<Mutex<FileContent>>),
+    Directory,
+}
 
 #[derive(Clone, Debug)]
 enum DirChange {
@@ -225,24 +250,29 @@ enum DirChange {
 
 /// Files and directories by their full names. The root is implied.
 #[derive(Clone, Debug, Default)]
-struct DirEntries(BTreeMap<String, Inode>);
+struct DirEntries {
+    inodes: BTreeMap<String, Inode>,
+}
 
 impl DirEntries {
     fn file(&self, name: &str) -> io::Result<Arc<Mutex<FileContent>>> {
-        self.0.get(name).cloned().flatten().ok_or(ErrorKind::NotFound.into())
+        match self.inodes.get(name) {
+            Some(Inode::File(file)) => Ok(Arc::clone(file)),
+            _ => Err(ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn is_dir(&self, name: &str) -> bool {
+        name.is_empty() || matches!(self.inodes.get(name), Some(Inode::Directory))
     }
 
     fn check_dir(&self, dir: &str) -> io::Result<()> {
-        if dir.is_empty() || matches!(self.0.get(dir), Some(None)) {
-            Ok(())
-        } else {
-            Err(ErrorKind::NotFound.into())
-        }
+        if self.is_dir(dir) { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
     }
 
     /// Checks that an entry `name` can be created.
     fn check_free(&self, name: &str) -> io::Result<()> {
-        if self.0.contains_key(name) {
+        if self.inodes.contains_key(name) {
             Err(ErrorKind::AlreadyExists.into())
         } else {
             self.check_dir(parent(name))
@@ -253,21 +283,23 @@ impl DirEntries {
     fn apply(&mut self, name: &str, change: &DirChange) {
         match change {
             DirChange::Create(inode) => {
-                self.0.insert(name.to_owned(), inode.clone());
+                self.inodes.insert(name.to_owned(), inode.clone());
             }
             DirChange::RenameFrom(from) => {
                 // Entries are kept by their full names, so those inside a directory are renamed
                 // with it.
                 let inside: Vec<_> =
-                    self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
+                    self.inodes.extract_if(.., |other, _| is_inside(other, from)).collect();
                 for (old, inode) in inside {
-                    self.0.insert(format!("{name}{}", &old[from.len()..]), inode);
+                    self.inodes.insert(format!("{name}{}", &old[from.len()..]), inode);
                 }
-                if let Some(inode) = self.0.remove(from) {
-                    self.0.insert(name.to_owned(), inode);
+                if let Some(inode) = self.inodes.remove(from) {
+                    self.inodes.insert(name.to_owned(), inode);
                 }
             }
-            DirChange::Remove => self.0.retain(|other, _| other != name && !is_inside(other, name)),
+            DirChange::Remove => {
+                self.inodes.retain(|other, _| other != name && !is_inside(other, name))
+            }
         }
     }
 }
@@ -317,10 +349,10 @@ impl DiskFile for Mutex<FileContent> {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let content = lock(self);
-        let bytes = usize::try_from(offset)
-            .ok()
-            .and_then(|start| content.bytes.get(start..)?.get(..buffer.len()));
-        buffer.copy_from_slice(bytes.ok_or(ErrorKind::UnexpectedEof)?);
+        let start = usize::try_from(offset).map_err(|_| ErrorKind::UnexpectedEof)?;
+        let end = start.saturating_add(buffer.len());
+        let bytes = content.bytes.get(start..end).ok_or(ErrorKind::UnexpectedEof)?;
+        buffer.copy_from_slice(bytes);
         Ok(())
     }
 

@@ -79,7 +79,7 @@ impl DiskFile for RealFile {
 }
 
 /// Rejects a path that could escape the directory.
-fn check_name(name: &str) -> io::Result<()> {
+fn check_path(name: &str) -> io::Result<()> {
     // On Windows a backslash separates parts too, and a colon names a drive.
     let is_rooted = cfg!(windows) && name.contains(['\\', ':']);
     if is_rooted || name.split('/').any(|part| matches!(part, "" | "." | "..")) {

@@ -49,15 +49,17 @@ impl Store {
         if shard.updated == 0 {
             return Version::ZERO;
         }
-        let hidden = key.ballot();
-        let accepted = shard.current(key).filter(|slot| slot.has_lineage);
-        shard
-            .current(&hidden)
-            .into_iter()
-            .chain(accepted)
-            .map(|slot| slot.version)
-            .max()
-            .unwrap_or(Version::ZERO)
+
+        let prepared = match shard.current(&key.ballot()) {
+            Some(slot) => slot.version,
+            None => Version::ZERO,
+        };
+        // An update stores its entry at the version of its ballot. A plain put has no ballot.
+        let accepted = match shard.current(key) {
+            Some(slot) if slot.has_lineage => slot.version,
+            _ => Version::ZERO,
+        };
+        prepared.max(accepted)
     }
 
     /// Deletes values first written at or before `cleared_before` that an update has since
@@ -74,24 +76,25 @@ impl Store {
         // The keys are collected first, because the calls below lock their shards.
         let mut keys = Vec::new();
         for shard in self.table.lock_each() {
-            let updated =
-                shard.current_within(TokenRange::ALL).filter(|(_, slot)| slot.has_lineage);
-            keys.extend(
-                updated
-                    .filter(|(_, slot)| slot.version > cleared_before)
-                    .map(|(key, _)| key.clone()),
-            );
+            for (key, slot) in shard.current_within(TokenRange::ALL) {
+                if slot.has_lineage && slot.version > cleared_before {
+                    keys.push(key.clone());
+                }
+            }
         }
         // The WAL must not depend on the order of a hash table.
         keys.sort_unstable();
+
         for key in keys {
-            let held = self.newest(&key).map_err(|error| self.wal.fail(error))?;
-            if let Some(entry) = held.and_then(|entry| entry.after_clear(cleared_before)) {
-                // This can fail too, because it rereads the old entry to break the tie.
-                match self.absorb(self.epoch(), &key, &entry) {
-                    Err(StoreRefusal::Wal(error)) => return Err(self.wal.fail(error).into()),
-                    absorbed => absorbed?,
-                };
+            let entry = self.newest(&key).map_err(|error| self.wal.fail(error))?;
+            let Some(tombstone) = entry.and_then(|entry| entry.after_clear(cleared_before)) else {
+                continue;
+            };
+            // This can fail too, because it rereads the old entry to break the tie.
+            match self.absorb(self.epoch(), &key, &tombstone) {
+                Ok(_) => {}
+                Err(StoreRefusal::Wal(error)) => return Err(self.wal.fail(error).into()),
+                Err(refusal) => return Err(refusal),
             }
         }
         Ok(())

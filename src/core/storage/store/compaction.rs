@@ -36,7 +36,7 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use super::control::{is_floor, is_full_discard, segment_total};
+use super::control::{has_range, is_floor, is_full_discard, segment_total};
 use super::runs::{CompactionChoice, SegmentUsage, choose};
 use super::*;
 use crate::storage::wal::CompactionWriter;
@@ -46,7 +46,7 @@ use crate::storage::wal::CompactionWriter;
 pub struct CompactionState {
     pub running: Option<Compaction>,
     /// The record capacity of a segment, in bytes.
-    room: u64,
+    capacity: u64,
     /// The WAL at the last search for a run. Searching again is pointless until it changes.
     last_search: Option<WalShape>,
     /// The live entry bytes at the last search. This detects deletes, which free a lot but barely
@@ -56,8 +56,8 @@ pub struct CompactionState {
 
 impl CompactionState {
     pub fn new(segment_bytes: u32) -> CompactionState {
-        let room = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
-        CompactionState { running: None, room, last_search: None, last_live: 0 }
+        let capacity = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
+        CompactionState { running: None, capacity, last_search: None, last_live: 0 }
     }
 }
 
@@ -69,6 +69,18 @@ struct WalShape {
     changes: u64,
     /// The size of the open segment, in steps of 1 / [`SEARCHES`] of its capacity.
     filled: u64,
+}
+
+impl WalShape {
+    fn new(segments: &[SegmentInfo], changes: u64, capacity: u64) -> WalShape {
+        let step_bytes = (capacity / SEARCHES).max(1);
+        let filled = match segments.last() {
+            Some(open) => u64::from(open.bytes) / step_bytes,
+            None => 0,
+        };
+        let ordinals = segments.iter().map(|info| info.segment).collect();
+        WalShape { ordinals, changes, filled }
+    }
 }
 
 /// A compaction in progress.
@@ -160,8 +172,8 @@ impl Store {
         if compaction.records.shards_scanned < self.table.shards() {
             self.find_live_records(&mut compaction);
         } else {
-            let copied = self.copy_records(&mut compaction);
-            let is_done = copied.inspect_err(|error| self.wal.stop_if_damaged(error))?;
+            let result = self.copy_records(&mut compaction);
+            let is_done = result.inspect_err(|error| self.wal.stop_if_damaged(error))?;
             if is_done {
                 return self.finish_compaction(compaction);
             }
@@ -170,6 +182,7 @@ impl Store {
         Ok(())
     }
 
+    /// Starts a compaction if a run is worth it. May close the open segment to get one.
     fn start_compaction(
         &self,
         compacting: &mut CompactionState,
@@ -178,11 +191,8 @@ impl Store {
         // again.
         for _ in 0..2 {
             let Some(segments) = self.segment_usage(compacting) else { break };
-            let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
-            let is_cluttered =
-                droppable > (entries - droppable) / CLUTTER_PARTS + compacting.room / CLUTTER_ROOM;
-
-            match choose(&segments, compacting.room, is_cluttered) {
+            let is_cluttered = self.is_cluttered(compacting.capacity);
+            match choose(&segments, compacting.capacity, is_cluttered) {
                 CompactionChoice::Compaction { run, is_clean_before } => {
                     return Ok(Some(Compaction {
                         writer: self.wal.start_compaction(&run)?,
@@ -205,30 +215,38 @@ impl Store {
         Ok(None)
     }
 
+    /// Returns `true` if the table holds too many droppable entries. `capacity` is that of a
+    /// segment.
+    fn is_cluttered(&self, capacity: u64) -> bool {
+        let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
+        let allowance = capacity / CLUTTER_ALLOWANCE_BYTES;
+        droppable > (entries - droppable) / CLUTTER_PARTS + allowance
+    }
+
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the
     /// last call.
     fn segment_usage(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
         let segments = self.wal.segments();
         let changes = self.control().changes;
-        let step_bytes = (compacting.room / SEARCHES).max(1);
-        let filled = match segments.last() {
-            Some(open) => u64::from(open.bytes) / step_bytes,
-            None => 0,
-        };
-        let ordinals = segments.iter().map(|info| info.segment).collect();
-        let last = compacting.last_search.replace(WalShape { ordinals, changes, filled });
+        let shape = WalShape::new(&segments, changes, compacting.capacity);
 
-        let live = self.table.kept_bytes();
-        let has_shrunk = live < compacting.last_live - compacting.last_live / SHRINK_PARTS;
-        if last == compacting.last_search && !has_shrunk {
+        // Compare with the last search, and skip this one if it would find nothing new.
+        let last_shape = compacting.last_search.as_ref();
+        let is_same_shape = last_shape == Some(&shape);
+        let has_range_changes = last_shape.is_none_or(|last| last.changes != changes);
+        compacting.last_search = Some(shape);
+
+        let live_bytes = self.table.kept_bytes();
+        let has_shrunk = live_bytes < compacting.last_live - compacting.last_live / SHRINK_PARTS;
+        if is_same_shape && !has_shrunk {
             return None;
         }
-        compacting.last_live = live;
+        compacting.last_live = live_bytes;
 
         let entries = self.table.usage();
         let mut control = self.control();
         // Floors and promises become outdated only through another discard, floor or promise.
-        if last.is_none_or(|last| last.changes != changes) {
+        if has_range_changes {
             control.find_outdated(|body| is_in_force(&self.table, body));
         }
 
@@ -253,11 +271,11 @@ impl Store {
 
     /// Scans the next shards for records in the run. After the last shard, adds the control records
     /// and sorts.
-    fn find_live_records(&self, Compaction { run, drops_entries, records, .. }: &mut Compaction) {
+    fn find_live_records(&self, compaction: &mut Compaction) {
+        let Compaction { run, drops_entries, records, .. } = compaction;
+        let max_keys = KEYS_PER_RECORD * self.compaction_records;
         let mut keys = 0;
-        while keys < KEYS_PER_RECORD * self.compaction_records
-            && records.shards_scanned < self.table.shards()
-        {
+        while keys < max_keys && records.shards_scanned < self.table.shards() {
             let shard = self.table.lock_shard(records.shards_scanned);
             for (key, slot) in shard.within(TokenRange::ALL) {
                 if !run.contains(&slot.at.segment) {
@@ -292,7 +310,7 @@ impl Store {
 
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
-                None => match self.sift_control(compaction, at)? {
+                None => match self.read_or_drop_control(compaction, at)? {
                     Some(body) => MovedRecord::Control(Box::new(body)),
                     None => continue,
                 },
@@ -304,17 +322,13 @@ impl Store {
     }
 
     /// Reads the control record at `at`. Returns it if a replay needs it, and drops it otherwise.
-    fn sift_control(
+    fn read_or_drop_control(
         &self,
         compaction: &mut Compaction,
         at: Location,
     ) -> Result<Option<RecordBody>, StorageError> {
         let body = self.wal.read(at)?.body;
-        let has_range = matches!(
-            body,
-            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }
-        );
-        if !has_range {
+        if !has_range(&body) {
             // A newer record may have superseded it during the compaction.
             let is_latest = self.latest(body.kind()) == Some(at);
             return Ok(if is_latest { Some(body) } else { None });
@@ -337,10 +351,10 @@ impl Store {
         Ok(Some(body))
     }
 
-    fn finish_compaction(
-        &self,
-        Compaction { mut writer, run, records, .. }: Compaction,
-    ) -> Result<(), StorageError> {
+    /// Replaces the run with its copy, and updates the table and the control records.
+    fn finish_compaction(&self, compaction: Compaction) -> Result<(), StorageError> {
+        let Compaction { mut writer, run, records, .. } = compaction;
+
         // Flush first, so that a full disk fails only the compaction. A failed append below would
         // stop the WAL.
         writer.flush()?;
@@ -357,6 +371,7 @@ impl Store {
         self.log_noop()?;
         self.wal.sync()?;
 
+        // Switch to the copies.
         let mut copied = records.copied.into_iter();
         let mut output = None;
         self.wal.finish_compaction(writer, &mut |from, to| {
@@ -372,6 +387,7 @@ impl Store {
             }
         })?;
 
+        // Forget the records that were not copied.
         for (at, key) in records.dropped_entries {
             let mut shard = self.table.lock(key.token());
             // The key may have been written again during the compaction. That entry must stay.
@@ -394,9 +410,12 @@ impl Store {
 pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
     match *body {
         RecordBody::Discard { ref ranges, upto } => {
-            let mut parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
-            parts
-                .any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
+            for (shard, part) in ranges.iter().flat_map(|range| table.lock_parts(*range)) {
+                if shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto) {
+                    return true;
+                }
+            }
+            false
         }
         RecordBody::Floor { range, version } => {
             table.any_piece(range, |_, piece| piece.floor == version)
@@ -420,4 +439,4 @@ const SHRINK_PARTS: u64 = 8;
 /// an allowance.
 const CLUTTER_PARTS: u64 = 8;
 /// The allowance is one entry per this many segment bytes: about a thousand for 64 MiB segments.
-const CLUTTER_ROOM: u64 = 64 << 10;
+const CLUTTER_ALLOWANCE_BYTES: u64 = 64 << 10;

@@ -94,11 +94,14 @@ impl ControlRecords {
 
     /// Returns the kept and droppable bytes of live records, by segment.
     pub fn usage(&self) -> BTreeMap<u32, Usage> {
+        let mut by_segment: BTreeMap<u32, Usage> = self.usage.0.iter().copied().collect();
         // A compaction that keeps a floor keeps the discards after it too.
-        let adjust = |usage: Usage| {
-            if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } }
-        };
-        self.usage.0.iter().map(|(segment, usage)| (*segment, adjust(*usage))).collect()
+        if self.floors > 0 {
+            for usage in by_segment.values_mut() {
+                *usage = Usage { kept: usage.bytes(), droppable: 0 };
+            }
+        }
+        by_segment
     }
 
     /// Finds the floors and promises that are no longer in force.
@@ -111,11 +114,7 @@ impl ControlRecords {
     /// Returns the bytes of hidden entries in a segment: all but control records and the table's
     /// `entries`.
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
-        let found = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
-        let live_controls = match found {
-            Ok(index) => self.usage.0[index].1.bytes(),
-            Err(_) => 0,
-        };
+        let live_controls = self.usage.get(info.segment).bytes();
         let controls = live_controls + segment_total(&self.superseded, info);
         let live_entries = segment_total(entries, info).bytes();
         // The table and the control records count staged records too, which the segment's length
@@ -143,13 +142,13 @@ impl ControlRecords {
     /// Records that these segments were compacted into `output`, which is `None` if no record was
     /// kept.
     ///
-    /// `logged` is the newest timestamp among the dropped entries, which a clock record preserves.
-    /// Entries discarded since then were copied to the output.
+    /// `logged_time` is the newest timestamp among the dropped entries, which a clock record
+    /// preserves. Entries discarded since then were copied to the output.
     pub fn finish_compaction(
         &mut self,
         segments: &RangeInclusive<u32>,
         output: Option<u32>,
-        logged: Time,
+        logged_time: Time,
     ) {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
@@ -159,7 +158,7 @@ impl ControlRecords {
         self.superseded
             .retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
         if let Some(output) = output
-            && newest > logged
+            && newest > logged_time
         {
             self.add_discarded(output, newest);
         }
@@ -183,6 +182,11 @@ impl ControlRecords {
         }
         self.usage.count(at, is_full_discard(body), u64::wrapping_sub);
     }
+}
+
+/// Returns `true` for a record that applies to token ranges: a discard, a floor or a promise.
+pub fn has_range(body: &RecordBody) -> bool {
+    matches!(body, RecordBody::Discard { .. }) || is_floor(body)
 }
 
 /// Returns `true` for a floor or a promise.
@@ -209,9 +213,11 @@ impl Store {
     /// Logs the node's recovering flag if it has changed. Fsync before replying.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<WalPosition> {
         let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
-        Ok(self.log_if(RecordBody::Recovering { lost }, |latest| {
-            (latest.lost != LostData::Nothing) != recovering
-        })?)
+        let is_change = |latest: &LatestRecords| {
+            let was_recovering = latest.lost != LostData::Nothing;
+            was_recovering != recovering
+        };
+        Ok(self.log_if(RecordBody::Recovering { lost }, is_change)?)
     }
 
     /// Logs that the node is recovering because it has lost synced records. Fsync before replying.
@@ -301,9 +307,8 @@ impl Store {
     /// Logs the node's incarnation, if it is higher than the last. Fsync, under every policy,
     /// before announcing it.
     pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<WalPosition> {
-        Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| {
-            latest.incarnation < incarnation
-        })?)
+        let record = RecordBody::Incarnation { incarnation };
+        Ok(self.log_if(record, |latest| latest.incarnation < incarnation)?)
     }
 
     /// Logs the time, if it is later than the last.
@@ -329,8 +334,8 @@ impl Store {
     /// fsynced.
     pub(super) fn log_noop(&self) -> Result<(), StorageError> {
         let mut control = self.control();
-        let unchanged = RecordBody::Clock { time: control.latest.time };
-        self.append(&mut control, self.epoch(), unchanged)
+        let record = RecordBody::Clock { time: control.latest.time };
+        self.append(&mut control, self.epoch(), record)
     }
 
     pub(super) fn control(&self) -> MutexGuard<'_, ControlRecords> {

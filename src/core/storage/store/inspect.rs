@@ -64,7 +64,7 @@ pub struct ObsoleteRecords {
     table: Table,
     control: ControlRecords,
     /// The floors, promises and discards, each with its index.
-    of_ranges: Vec<(usize, RecordBody)>,
+    range_records: Vec<(usize, RecordBody)>,
     /// The length of each record.
     lengths: Vec<u32>,
 }
@@ -75,7 +75,7 @@ impl Default for ObsoleteRecords {
         ObsoleteRecords {
             table: Table::new(1),
             control,
-            of_ranges: Vec::new(),
+            range_records: Vec::new(),
             lengths: Vec::new(),
         }
     }
@@ -87,23 +87,17 @@ impl ObsoleteRecords {
         let index = self.lengths.len();
         let length = encoded_len(body) as u32;
         // Nothing reads this location, so its offset can be the record's index.
-        replay(
-            &self.table,
-            &mut self.control,
-            Location { segment: 0, offset: index as u32, length },
-            body,
-        );
+        let at = Location { segment: 0, offset: index as u32, length };
+        replay(&self.table, &mut self.control, at, body);
         self.lengths.push(length);
-        if matches!(
-            body,
-            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }
-        ) {
-            self.of_ranges.push((index, body.clone()));
+        if control::has_range(body) {
+            self.range_records.push((index, body.clone()));
         }
     }
 
     /// Returns one item per record, in order: its length in bytes if obsolete, otherwise `None`.
     pub fn finish(self) -> Vec<Option<u32>> {
+        // Start with every record, and clear those that a replay needs.
         let mut obsolete: Vec<_> = self.lengths.into_iter().map(Some).collect();
         for shard in self.table.lock_each() {
             for (_, slot) in shard.current_within(TokenRange::ALL) {
@@ -113,7 +107,7 @@ impl ObsoleteRecords {
         for at in self.control.latest.locations.values() {
             obsolete[at.offset as usize] = None;
         }
-        for (index, body) in &self.of_ranges {
+        for (index, body) in &self.range_records {
             if control::is_full_discard(body) || is_in_force(&self.table, body) {
                 obsolete[*index] = None;
             }

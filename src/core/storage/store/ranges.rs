@@ -43,9 +43,11 @@ impl Store {
         mut visit: impl FnMut(KeyListing),
     ) {
         for (shard, part) in self.table.lock_parts(range) {
-            let keys =
-                shard.current_within(part).filter(|(key, _)| select(key) && !key.is_hidden());
-            keys.for_each(|(key, slot)| visit(KeyListing::new(key.clone(), slot, now)));
+            for (key, slot) in shard.current_within(part) {
+                if select(key) && !key.is_hidden() {
+                    visit(KeyListing::new(key.clone(), slot, now));
+                }
+            }
         }
     }
 
@@ -88,19 +90,23 @@ impl Store {
         keys: &[Key],
         bytes: usize,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let with_slot = |key: &Key| Some((key.clone(), self.table.lock(key.token()).current(key)?));
-        self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
+        let mut page = Vec::new();
+        for key in keys {
+            let Some(slot) = self.table.lock(key.token()).current(key) else { continue };
+            page.push((key.clone(), slot));
+        }
+        self.read_page(page, bytes, |_, _| None)
     }
 
     /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether
     /// any remain.
     ///
-    /// `was_read` supplies entries that were read ahead.
+    /// `buffered_entry` supplies entries that were read ahead.
     pub(super) fn read_page(
         &self,
         page: Vec<(Key, Slot)>,
         bytes: usize,
-        mut was_read: impl FnMut(&Key, Slot) -> Option<Entry>,
+        mut buffered_entry: impl FnMut(&Key, Slot) -> Option<Entry>,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let mut entries = Vec::with_capacity(page.len());
         let mut total = 0;
@@ -110,7 +116,7 @@ impl Store {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken may be left out.
-            let entry = match was_read(&key, slot) {
+            let entry = match buffered_entry(&key, slot) {
                 Some(entry) => Some(entry),
                 None => self.newest(&key)?,
             };
@@ -143,11 +149,14 @@ impl Store {
         let _compacting = lock(&self.compacting);
         let mut locations = Vec::new();
         for shard in self.table.lock_each() {
-            let entries = shard.current_within(TokenRange::ALL);
-            let unknown = entries
-                .filter(|(key, slot)| !(slot.is_plain_value() && is_known(key, slot.version)));
-            locations.extend(unknown.map(|(_, slot)| slot.at));
+            for (key, slot) in shard.current_within(TokenRange::ALL) {
+                let can_skip = slot.is_plain_value() && is_known(key, slot.version);
+                if !can_skip {
+                    locations.push(slot.at);
+                }
+            }
         }
+
         locations.sort_unstable_by_key(|at| WalPosition::from(*at));
         self.wal.peek_each(&locations, &mut |record| match record.body {
             RecordBody::Version { key, entry } => visit(key, entry),
@@ -200,9 +209,11 @@ impl Store {
         discard: &[TokenRange],
         cleared_before: Version,
     ) -> StoreResult<WalPosition> {
+        // The lock order puts the read-ahead first, so this cannot wait for the check below.
         if epoch > self.epoch() {
             self.forget_read_ahead();
         }
+
         let mut control = self.control();
         if epoch <= self.epoch() {
             return Ok(control.position);
@@ -211,19 +222,8 @@ impl Store {
         // With all shards locked, no put that was checked against the old epoch can land after the
         // new one.
         let mut shards: Vec<_> = self.table.lock_each().collect();
-        for (ranges, upto) in [(discard, Version::MAX), (&[TokenRange::ALL], cleared_before)] {
-            let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
-            if parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
-                self.append(
-                    &mut control,
-                    epoch,
-                    RecordBody::Discard { ranges: ranges.to_vec(), upto },
-                )?;
-                for (index, part) in parts() {
-                    self.forget(&mut control, shards[index].discard(part, upto));
-                }
-            }
-        }
+        self.discard_locked(&mut control, &mut shards, epoch, discard, Version::MAX)?;
+        self.discard_locked(&mut control, &mut shards, epoch, &[TokenRange::ALL], cleared_before)?;
 
         // The topology comes last, because once it is logged the discards are never repeated.
         // Discards without it are harmless: the node does not serve those ranges at the older
@@ -231,6 +231,27 @@ impl Store {
         self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
         Ok(control.position)
+    }
+
+    /// Logs and applies one discard, if it changes anything. `shards` are all shards, in order.
+    fn discard_locked(
+        &self,
+        control: &mut ControlRecords,
+        shards: &mut [ShardGuard<'_>],
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> Result<(), StorageError> {
+        let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
+        if !parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
+            return Ok(());
+        }
+
+        self.append(control, epoch, RecordBody::Discard { ranges: ranges.to_vec(), upto })?;
+        for (index, part) in parts() {
+            self.forget(control, shards[index].discard(part, upto));
+        }
+        Ok(())
     }
 
     /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot,
@@ -249,12 +270,12 @@ impl Store {
         key: &Key,
         floor: Version,
     ) -> StoreResult<Option<WalPosition>> {
-        let slot = self.table.lock(key.token()).current(key);
-        let is_deleted =
-            slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
-        if !is_deleted {
+        let Some(slot) = self.table.lock(key.token()).current(key) else { return Ok(None) };
+        let has_data = !slot.tombstone || slot.has_intent;
+        if !has_data || slot.version > floor {
             return Ok(None);
         }
+
         let position = self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)?;
         Ok(Some(position))
     }
@@ -264,26 +285,26 @@ impl Store {
     pub(crate) fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
         // The keys are collected first, because `absorb` locks their shards itself.
         let mut expired = Vec::new();
-        let mut freed = 0;
+        let mut freed_bytes = 0;
         for shard in self.table.lock_each() {
             for (key, slot) in shard.current_within(TokenRange::ALL) {
                 if !slot.tombstone && slot.is_dead(by) {
                     expired.push((key.clone(), slot.version));
-                    freed += u64::from(slot.at.length);
+                    freed_bytes += u64::from(slot.at.length);
                 }
             }
         }
 
         // Compaction normally skips the last two segments. If a lot was freed, roll twice so that
         // it can start now.
-        let is_much = freed > self.wal.bytes() / 2;
-        if is_much {
+        let frees_most = freed_bytes > self.wal.bytes() / 2;
+        if frees_most {
             self.wal.close_segment();
         }
         for (key, version) in expired {
             self.remove_value(epoch, &key, version)?;
         }
-        if is_much {
+        if frees_most {
             self.wal.close_segment();
             self.log_noop()?;
         }
@@ -311,22 +332,30 @@ impl Store {
         self.remove_value(self.epoch(), key, version)
     }
 
+    /// Like [`Store::expire_value`], at `epoch`. Returns `None` if nothing was written.
     fn remove_value(
         &self,
         epoch: Epoch,
         key: &Key,
         version: Version,
     ) -> StoreResult<Option<WalPosition>> {
-        let slot = self.table.lock(key.token()).current(key);
-        let Some(slot) = slot.filter(|slot| slot.version == version) else { return Ok(None) };
-        let lineage =
-            if slot.has_lineage { self.newest(key)?.and_then(|entry| entry.lineage) } else { None };
-        match self.absorb(epoch, key, &Entry { lineage, ..Entry::new(None, version, None) })? {
+        let Some(slot) = self.table.lock(key.token()).current(key) else { return Ok(None) };
+        if slot.version != version {
+            return Ok(None);
+        }
+
+        // The tombstone keeps the lineage, which only the WAL has.
+        let mut tombstone = Entry::new(None, version, None);
+        if slot.has_lineage {
+            tombstone.lineage = self.newest(key)?.and_then(|entry| entry.lineage);
+        }
+        match self.absorb(epoch, key, &tombstone)? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),
         }
     }
 
+    /// Discards the entries of `ranges` up to the version `upto`, one shard at a time.
     fn discard_upto(
         &self,
         epoch: Epoch,
@@ -335,26 +364,21 @@ impl Store {
     ) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
-        for shard_parts in parts.chunk_by(|(one, _), (other, _)| one == other) {
+        for shard_parts in parts.chunk_by(|(index, _), (next_index, _)| index == next_index) {
             let (index, _) = shard_parts[0];
             let mut shard = self.table.lock_shard(index);
-            let ranges: Vec<_> = shard_parts
-                .iter()
-                .map(|(_, part)| *part)
-                .filter(|part| shard.would_discard(*part, upto))
-                .collect();
-            if !ranges.is_empty() {
-                // One record for each shard, under its lock. A single record would precede puts
-                // that a later shard still accepts and then discards, and a replay would keep
-                // those.
-                self.append(
-                    &mut control,
-                    epoch,
-                    RecordBody::Discard { ranges: ranges.clone(), upto },
-                )?;
-                for range in ranges {
-                    self.forget(&mut control, shard.discard(range, upto));
-                }
+            let mut ranges: Vec<_> = shard_parts.iter().map(|(_, part)| *part).collect();
+            ranges.retain(|range| shard.would_discard(*range, upto));
+            if ranges.is_empty() {
+                continue;
+            }
+
+            // One record for each shard, under its lock. A single record would precede puts that a
+            // later shard still accepts and then discards, and a replay would keep those.
+            let record = RecordBody::Discard { ranges: ranges.clone(), upto };
+            self.append(&mut control, epoch, record)?;
+            for range in ranges {
+                self.forget(&mut control, shard.discard(range, upto));
             }
         }
         Ok(control.position)
@@ -405,29 +429,35 @@ impl Store {
     /// the sender would have rejected, because their keys are permanently deleted there.
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
         for &RangeFloor { range, floor, promised } in floors {
-            let mut refused = Vec::new();
-            for (shard, part) in self.table.lock_parts(range) {
-                for (key, slot) in shard.within(part) {
-                    // Keep entries at or below our own promise, or a repeated call would drop
-                    // entries that the sender has transferred since the first call. Old ballots are
-                    // harmless.
-                    if slot.version <= floor
-                        && shard.bound(key.token()) < slot.version
-                        && !key.is_ballot()
-                    {
-                        refused.push(TokenRange::single(key.token()));
-                    }
-                }
-            }
-
-            // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may
-            // share a token.
-            refused.sort_unstable();
-            refused.dedup();
-            self.discard(epoch, &refused)?;
+            self.discard(epoch, &self.tokens_below_floor(range, floor))?;
             self.promise(epoch, &[range], promised)?;
         }
         Ok(self.control().position)
+    }
+
+    /// Returns the tokens in `range` whose entries a sender with this `floor` would have rejected,
+    /// each as a range of its own.
+    fn tokens_below_floor(&self, range: TokenRange, floor: Version) -> Vec<TokenRange> {
+        let mut tokens = Vec::new();
+        for (shard, part) in self.table.lock_parts(range) {
+            for (key, slot) in shard.within(part) {
+                // Old ballots are harmless.
+                if slot.version > floor || key.is_ballot() {
+                    continue;
+                }
+                // Keep entries at or below our own promise, or a repeated `inherit` would drop
+                // entries that the sender has transferred since the first one.
+                if slot.version > shard.bound(key.token()) {
+                    tokens.push(TokenRange::single(key.token()));
+                }
+            }
+        }
+
+        // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may
+        // share a token.
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
     }
 
     /// Returns the floors and promises in `ranges`, ascending. Pieces that have neither are left
@@ -439,12 +469,15 @@ impl Store {
 
     /// Returns `true` if `select` accepts the tokens of some entry, floor or promise. O(keys).
     pub(crate) fn holds_any(&self, select: impl Fn(TokenRange) -> bool) -> bool {
-        self.table.lock_parts(TokenRange::ALL).any(|(shard, all)| {
-            shard
-                .within(all)
-                .any(|(key, _)| select(TokenRange { first: key.token(), last: key.token() }))
-                || shard.range_floors(all).iter().any(|floor| select(floor.range))
-        })
+        for (shard, part) in self.table.lock_parts(TokenRange::ALL) {
+            if shard.within(part).any(|(key, _)| select(TokenRange::single(key.token()))) {
+                return true;
+            }
+            if shard.range_floors(part).iter().any(|floor| select(floor.range)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are

@@ -41,10 +41,11 @@ struct BufferedRecord {
 }
 
 impl ReadAhead {
-    /// Reads the first records of `wanted` that fit into `bytes`.
-    fn fill(&mut self, wal: &Wal, wanted: Vec<(Token, Location)>, bytes: usize) {
+    /// Reads the first records of `candidates` that fit into `bytes`.
+    fn fill(&mut self, wal: &Wal, candidates: Vec<(Token, Location)>, bytes: usize) {
+        // Lay the records out in key order.
         let mut offset = 0;
-        for (token, at) in wanted {
+        for (token, at) in candidates {
             if offset + at.length as usize > bytes {
                 break;
             }
@@ -53,27 +54,34 @@ impl ReadAhead {
         }
         self.buffer.resize(offset, 0);
 
-        let mut in_log: Vec<_> =
+        // Read them in WAL order.
+        let mut reads: Vec<_> =
             self.records.iter().map(|record| (record.at, record.offset)).collect();
-        in_log.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
-        let (locations, offsets): (Vec<_>, Vec<_>) = in_log.into_iter().unzip();
+        reads.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
+        let (locations, offsets): (Vec<_>, Vec<_>) = reads.into_iter().unzip();
         self.read_upto = None;
         // An error only ends the read-ahead. If it persists, the page that needs the record reports
         // it.
-        let _ = wal.copy_each(&locations, &mut |nth, record| {
-            self.buffer[offsets[nth]..][..record.len()].copy_from_slice(record);
-            self.read_upto = Some(locations[nth]);
+        let _ = wal.copy_each(&locations, &mut |index, record| {
+            let start = offsets[index];
+            self.buffer[start..start + record.len()].copy_from_slice(record);
+            self.read_upto = Some(locations[index]);
         });
     }
 
     /// Returns the entry in `slot` if it was read ahead. Forgets the records of lower tokens.
     fn take(&mut self, key: &Key, slot: Slot) -> Option<Entry> {
-        while self.records.pop_front_if(|record| record.token < key.token()).is_some() {}
+        while self.records.front().is_some_and(|record| record.token < key.token()) {
+            self.records.pop_front();
+        }
+
         let BufferedRecord { at, offset, .. } =
             self.records.pop_front_if(|record| record.at == slot.at)?;
-        if Some(at) > self.read_upto {
+        let was_read = self.read_upto.is_some_and(|read_upto| at <= read_upto);
+        if !was_read {
             return None;
         }
+
         match record::decode_verified(&self.buffer[offset..][..at.length as usize]) {
             Ok(RecordBody::Version { key: found, entry })
                 if found == *key && entry.version == slot.version =>
@@ -98,32 +106,32 @@ impl Store {
         limits: &Limits,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let (page, more) = self.table.page(ranges, after, limits.page_keys);
-        let mut ahead = lock(&self.read_ahead);
-        if more && ahead.records.is_empty() {
+        let mut read_ahead = lock(&self.read_ahead);
+        if more && read_ahead.records.is_empty() {
             // Estimate how many records fit from the sizes in this page.
             let page_bytes: usize = page.iter().map(|(_, slot)| slot.at.length as usize).sum();
             let count = limits.read_ahead_bytes.saturating_mul(page.len()) / page_bytes.max(1);
-            let (wanted, _) =
+            let (candidates, _) =
                 self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
-            ahead.ranges = ranges.to_vec();
-            ahead.cursor = after.cloned();
-            ahead.fill(&self.wal, wanted, limits.read_ahead_bytes);
+            read_ahead.ranges = ranges.to_vec();
+            read_ahead.cursor = after.cloned();
+            read_ahead.fill(&self.wal, candidates, limits.read_ahead_bytes);
         }
 
         // The buffer may belong to another stream, which must not wait for this page's reads.
-        let mut own = if ahead.ranges == ranges && ahead.cursor.as_ref() == after {
-            Some(ahead)
-        } else {
-            drop(ahead);
-            None
-        };
+        if read_ahead.ranges != ranges || read_ahead.cursor.as_ref() != after {
+            drop(read_ahead);
+            let (entries, is_cut) = self.read_page(page, limits.page_bytes, |_, _| None)?;
+            return Ok((entries, more || is_cut));
+        }
+
         let (entries, is_cut) =
-            self.read_page(page, limits.page_bytes, |key, slot| own.as_mut()?.take(key, slot))?;
+            self.read_page(page, limits.page_bytes, |key, slot| read_ahead.take(key, slot))?;
         let more = more || is_cut;
-        match own {
-            Some(mut ahead) if more => ahead.cursor = entries.last().map(|(key, _)| key.clone()),
-            Some(mut ahead) => *ahead = ReadAhead::default(),
-            None => {}
+        if more {
+            read_ahead.cursor = entries.last().map(|(key, _)| key.clone());
+        } else {
+            *read_ahead = ReadAhead::default();
         }
         Ok((entries, more))
     }

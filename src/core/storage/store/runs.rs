@@ -10,6 +10,7 @@
 //! age those segments.
 
 use std::cmp::Reverse;
+use std::ops::RangeInclusive;
 
 /// A segment's space usage, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,38 +43,40 @@ pub enum CompactionChoice {
     Wait,
 }
 
-/// Chooses the next action. `room` is a segment's capacity in bytes; `is_cluttered` means too many
-/// droppable entries.
-pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> CompactionChoice {
+/// Chooses the next action. `capacity` is that of a segment, in bytes. `is_cluttered` means that
+/// the table has too many droppable entries.
+pub fn choose(segments: &[SegmentUsage], capacity: u64, is_cluttered: bool) -> CompactionChoice {
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
 
     let live: u64 = segments.iter().map(|usage| usage.kept).sum();
     let payload: u64 = segments.iter().map(|usage| usage.payload).sum();
-    let is_wasteful = payload > (room / SMALL_PARTS).max(live * WASTEFUL_TIMES_LIVE);
+    let is_wasteful = payload > (capacity / SMALL_PARTS).max(live * WASTEFUL_TIMES_LIVE);
 
     // The records of the youngest closed segment are often the next to be overwritten (Rosenblum
     // and Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992).
-    let settled = if is_wasteful { closed } else { &closed[..closed_count.saturating_sub(1)] };
-    let mut chosen = most_garbage(settled, room);
-    if chosen.is_none() && is_cluttered {
-        chosen = oldest_clutter(closed, room);
+    let candidates = if is_wasteful { closed } else { &closed[..closed_count.saturating_sub(1)] };
+    let mut best_run = most_garbage(candidates, capacity);
+    if best_run.is_none() && is_cluttered {
+        best_run = oldest_clutter(closed, capacity);
     }
-    if let Some((start, end)) = chosen {
-        let run = closed[start..=end].iter().map(|usage| usage.segment).collect();
-        return CompactionChoice::Compaction { run, is_clean_before: is_clean(&closed[..start]) };
+    if let Some(indexes) = best_run {
+        let is_clean_before = is_clean(&closed[..*indexes.start()]);
+        let run = closed[indexes].iter().map(|usage| usage.segment).collect();
+        return CompactionChoice::Compaction { run, is_clean_before };
     }
 
     // Only closed segments are compacted, so garbage in the open one stays until it is closed.
     let is_worth_closing = |open: &SegmentUsage| {
         let holds_clutter = is_cluttered && open.droppable > 0;
         // At twice the live bytes the segment is half garbage, so it will qualify for compaction.
-        let holds_waste = is_wasteful && open.payload > (room / SMALL_PARTS).max(live * 2);
+        let holds_waste = is_wasteful && open.payload > (capacity / SMALL_PARTS).max(live * 2);
         holds_clutter || holds_waste
     };
     if open.iter().any(is_worth_closing) { CompactionChoice::Close } else { CompactionChoice::Wait }
 }
 
+/// Returns `true` if none of the segments has a hidden entry.
 fn is_clean(older: &[SegmentUsage]) -> bool {
     older.iter().all(|usage| usage.hidden == 0)
 }
@@ -82,13 +85,14 @@ fn is_clean(older: &[SegmentUsage]) -> bool {
 /// fit one segment.
 ///
 /// Each such compaction at least halves its input, so repeated compaction terminates.
-fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
-    let mut best = None;
-    for start in 0..settled.len() {
-        let is_clean_before = is_clean(&settled[..start]);
+fn most_garbage(candidates: &[SegmentUsage], capacity: u64) -> Option<RangeInclusive<usize>> {
+    let mut best_run = None;
+    let mut best_rank: Option<RunRank> = None;
+    for start in 0..candidates.len() {
+        let is_clean_before = is_clean(&candidates[..start]);
         let mut payload = 0_u64;
         let mut live = 0_u64;
-        for (end, usage) in settled.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
+        for (end, usage) in candidates.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
             payload += usage.payload;
             live += usage.kept;
             // Without the droppable entries, a replay could bring back the older values that they
@@ -100,25 +104,43 @@ fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
             if start > 0 {
                 live += usage.discards;
             }
-            if live > room || payload > RUN_BYTES {
+            if live > capacity || payload > RUN_BYTES {
                 break;
             }
 
             let garbage = payload.saturating_sub(live);
-            // At equal garbage, prefer less to copy, then more empty segments, then the older run.
             if garbage > 0 && garbage * 2 >= payload {
-                best = best.max(Some((garbage, Reverse(live), end - start, Reverse(start))));
+                let rank = RunRank {
+                    garbage,
+                    live: Reverse(live),
+                    segments: end - start + 1,
+                    start: Reverse(start),
+                };
+                if best_rank.as_ref().is_none_or(|best_rank| rank > *best_rank) {
+                    best_rank = Some(rank);
+                    best_run = Some(start..=end);
+                }
             }
         }
     }
-    best.map(|(_, _, length, Reverse(start))| (start, start + length))
+    best_run
+}
+
+/// Orders runs, the best last: by more garbage, then by less to copy, then by more segments (which
+/// takes empty ones along), then by age.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RunRank {
+    garbage: u64,
+    live: Reverse<u64>,
+    segments: usize,
+    start: Reverse<usize>,
 }
 
 /// Returns the oldest segment with hidden or droppable entries, plus as many successors as fit in
 /// one output segment.
 ///
 /// Compaction leaves that segment with neither, so this terminates too.
-fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
+fn oldest_clutter(closed: &[SegmentUsage], capacity: u64) -> Option<RangeInclusive<usize>> {
     let start = closed.iter().position(|usage| usage.hidden + usage.droppable > 0)?;
 
     // The first segment is in the run even if it does not fit by itself.
@@ -128,12 +150,12 @@ fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> 
     for (index, usage) in closed.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
         payload += usage.payload;
         live += usage.kept + usage.discards;
-        if live > room || payload > RUN_BYTES {
+        if live > capacity || payload > RUN_BYTES {
             break;
         }
         end = index;
     }
-    Some((start, end))
+    Some(start..=end)
 }
 
 /// The longest run. It keeps the search cheap, however long the WAL is.

@@ -133,17 +133,23 @@ impl NaiveReplay {
         }
     }
 
+    /// Applies a write. The higher version wins, or the later record if the versions are equal.
     fn write(&mut self, shard: usize, key: &Key, new: Slot) {
         let old = self.entries[shard].get_or_insert_with(key, || new);
         if old.version > new.version {
             add_bytes(&mut self.hidden, new.at);
-        } else if old.at != new.at {
-            if old.version == new.version {
-                self.ties.push((old.at, new.at));
-            }
-            add_bytes(&mut self.hidden, old.at);
-            *old = new;
+            return;
         }
+        let is_first_write = old.at == new.at;
+        if is_first_write {
+            return;
+        }
+
+        if old.version == new.version {
+            self.ties.push((old.at, new.at));
+        }
+        add_bytes(&mut self.hidden, old.at);
+        *old = new;
     }
 
     fn floor(&self, token: Token) -> Version {
@@ -152,11 +158,12 @@ impl NaiveReplay {
 
     /// Returns every token at which a floor or a promise may change.
     fn edges(&self) -> BTreeSet<Token> {
-        let ranges =
-            self.floors.iter().chain(&self.promises).chain(&self.cleared).map(|(range, _)| range);
-        let edges = ranges
-            .flat_map(|range| [range.first, range.last, Token(range.last.0.saturating_add(1))]);
-        edges.chain([Token(0), Token(u64::MAX)]).collect()
+        let mut edges = BTreeSet::from([Token(0), Token(u64::MAX)]);
+        for (range, _) in self.floors.iter().chain(&self.promises).chain(&self.cleared) {
+            let next = Token(range.last.0.saturating_add(1));
+            edges.extend([range.first, range.last, next]);
+        }
+        edges
     }
 }
 
@@ -187,30 +194,33 @@ impl StoreCheck<'_> {
         self.shards.iter().flat_map(|shard| shard.within(TokenRange::ALL))
     }
 
+    /// Returns the slot that the WAL gives `key`.
     fn logged(&self, key: &Key) -> Option<&Slot> {
         self.wal.entries[self.store.table.index(key.token())].get(key)
     }
 
+    /// Compares the slot of each key.
     fn entries(&self, report: &mut dyn FnMut(Violation)) {
-        let mut found = 0;
+        let mut common_keys = 0;
         for (key, logged) in self.wal.entries.iter().flat_map(KeyMap::iter) {
-            let name = key.bytes().escape_ascii();
-            let held = self.shards[self.store.table.index(key.token())].get(key);
-            if held.is_some() {
-                found += 1;
+            let key_text = key.bytes().escape_ascii();
+            let in_memory = self.shards[self.store.table.index(key.token())].get(key);
+            if in_memory.is_some() {
+                common_keys += 1;
             }
 
-            let difference = match held {
+            let difference = match in_memory {
                 Some(slot) if slot == *logged => continue,
                 Some(slot) if slot.version == logged.version => "another location or expiry",
                 Some(_) => "another version",
                 None => "no version",
             };
-            let subject = format!("{name} in the table");
+            let subject = format!("{key_text} in the table");
             report(Violation::new(Invariant::Wal3, subject, difference, as_logged(logged.version)));
         }
 
-        if found == self.shards.iter().map(|shard| shard.len()).sum::<usize>() {
+        let table_keys: usize = self.shards.iter().map(|shard| shard.len()).sum();
+        if common_keys == table_keys {
             return;
         }
         // The table has entries that the WAL lacks. Report them in key order.
@@ -226,19 +236,20 @@ impl StoreCheck<'_> {
         }
     }
 
+    /// Compares the floor and the promise wherever they may change.
     fn floors(&self, report: &mut dyn FnMut(Violation)) {
         for token in self.wal.edges() {
             let shard = &self.shards[self.store.table.index(token)];
             let floor = self.wal.floor(token);
             let bound = floor.max(highest(&self.wal.promises, token));
-            for (what, held, logged) in
-                [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)]
-            {
-                if held != logged {
+            let comparisons =
+                [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)];
+            for (what, in_memory, logged) in comparisons {
+                if in_memory != logged {
                     report(Violation::new(
                         Invariant::Wal3,
                         format!("the {what} at token {}", token.0),
-                        held,
+                        in_memory,
                         as_logged(logged),
                     ));
                 }
@@ -246,6 +257,7 @@ impl StoreCheck<'_> {
         }
     }
 
+    /// Recounts the keys, the digest and the bytes of each shard from the WAL.
     fn counts(&self, report: &mut dyn FnMut(Violation)) {
         for (index, entries) in self.wal.entries.iter().enumerate() {
             let mut keys = 0;
@@ -302,12 +314,12 @@ impl StoreCheck<'_> {
 
     /// Recounts the internal totals that no response exposes.
     fn totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
-        let mut compare = |what: &str, held: u64, counted: usize| {
-            if held != counted as u64 {
+        let mut compare = |what: &str, in_memory: u64, counted: usize| {
+            if in_memory != counted as u64 {
                 report(Violation::new(
                     Invariant::Wal3,
                     format!("the total of {what}"),
-                    held,
+                    in_memory,
                     counted,
                 ));
             }
@@ -337,8 +349,9 @@ impl StoreCheck<'_> {
         compare("floors and promises", control.floors, floors.count());
     }
 
+    /// Compares the latest control records, and the bytes by which compaction chooses its runs.
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
-        if (self.store.epoch(), &control.latest) != (self.wal.epoch, &self.wal.latest) {
+        if self.store.epoch() != self.wal.epoch || control.latest != self.wal.latest {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             report(Violation::new(Invariant::Wal3, what, "a difference", "those of the log"));
         }
@@ -363,18 +376,19 @@ impl StoreCheck<'_> {
         // If a compaction got the hidden bytes wrong, it could drop a tombstone before the value
         // that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
-        // The count is exact only for a segment whose records are all written.
-        for info in
-            self.store.wal.segments().into_iter().filter(|info| info.closed || !self.has_staged)
-        {
+        for info in self.store.wal.segments() {
+            // The count is exact only for a segment whose records are all written.
+            if !info.closed && self.has_staged {
+                continue;
+            }
             let segment = info.segment;
-            let held = control.hidden_bytes(&info, &entries);
+            let in_memory = control.hidden_bytes(&info, &entries);
             let logged = segment_total(&self.wal.hidden, &info);
-            if held != logged {
+            if in_memory != logged {
                 report(Violation::new(
                     Invariant::Wal3,
                     format!("segment {segment}"),
-                    format!("{held} bytes of hidden versions"),
+                    format!("{in_memory} bytes of hidden versions"),
                     logged,
                 ));
             }
@@ -391,11 +405,11 @@ impl StoreCheck<'_> {
                 && let RecordBody::Version { key, entry: new } = new
                 && !new.supersedes(&old)
             {
-                let name = key.bytes().escape_ascii();
+                let key_text = key.bytes().escape_ascii();
                 let version = new.version;
                 report(Violation::new(
                     Invariant::Wal3,
-                    format!("{name} at {version}"),
+                    format!("{key_text} at {version}"),
                     "a later record that loses the tie",
                     "none",
                 ));
@@ -404,6 +418,7 @@ impl StoreCheck<'_> {
         Ok(())
     }
 
+    /// Checks the cache's counters, values and weight.
     fn cache(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
         let cache = self.store.cache();
         let CacheStats { hits, misses, weight: total, limit, .. } = cache.stats();

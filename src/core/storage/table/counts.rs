@@ -31,9 +31,17 @@ impl Usage {
 pub struct UsageBySegment(pub Vec<(u32, Usage)>);
 
 impl UsageBySegment {
+    /// Returns the usage of `segment`, which is zero if it has no live records.
+    pub fn get(&self, segment: u32) -> Usage {
+        match self.search(segment) {
+            Ok(index) => self.0[index].1,
+            Err(_) => Usage::default(),
+        }
+    }
+
     /// Adds or subtracts the record at `at`: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
     pub fn count(&mut self, at: Location, is_droppable: bool, apply: impl Fn(u64, u64) -> u64) {
-        let index = match self.0.binary_search_by_key(&at.segment, |(segment, _)| *segment) {
+        let index = match self.search(at.segment) {
             Ok(index) => index,
             Err(index) => {
                 self.0.insert(index, (at.segment, Usage::default()));
@@ -47,6 +55,11 @@ impl UsageBySegment {
         if *usage == Usage::default() {
             self.0.remove(index);
         }
+    }
+
+    /// Returns the index of `segment`, or else the index at which to insert it.
+    fn search(&self, segment: u32) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&segment, |(ordinal, _)| *ordinal)
     }
 }
 
@@ -69,6 +82,7 @@ impl Table {
     /// A shard that one range fully covers contributes its totals. Shards that are partly covered
     /// or have TTLs are scanned.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
+        // Sort the ranges of all groups into one list, each with the index of its group.
         let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
         for (group, members) in groups.iter().enumerate() {
             ranges.extend(members.as_ref().iter().map(|range| (*range, group)));
@@ -87,6 +101,7 @@ impl Table {
             } else {
                 shard.add_digests(ranges, now, &mut digests);
             }
+
             for (range, group) in ranges {
                 if let Some(part) = self.clip(*range, index) {
                     digests[*group].floors += shard.floors.area(part);
@@ -115,9 +130,11 @@ impl Shard {
         // Expired values count as tombstones. They depend on `now`, so no running total can track
         // them.
         if self.slots.any_expires() {
-            let current = self.current_within(TokenRange::ALL);
-            tombstones +=
-                current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;
+            for (_, slot) in self.current_within(TokenRange::ALL) {
+                if !slot.tombstone && slot.is_dead(now) {
+                    tombstones += 1;
+                }
+            }
         }
         RangeDigest {
             versions: self.len() as u64 - self.droppable,
@@ -158,14 +175,15 @@ impl Shard {
     /// Adds the entry `new` to all totals, and subtracts the `old` one.
     #[inline]
     pub(super) fn count_replacement(&mut self, key: &Key, old: Option<Slot>, new: Slot) {
-        let is_lasting = |slot: &Slot| slot.is_plain_value() && slot.expires.is_none();
+        let is_permanent_value = |slot: &Slot| slot.is_plain_value() && slot.expires.is_none();
         // Fast path: most writes replace one plain value with another, which changes no entry
         // count.
-        if let Some(old) = old.filter(|old| is_lasting(old) && is_lasting(&new)) {
-            self.sum = self
-                .sum
-                .wrapping_add(digest_of(key, new.version))
-                .wrapping_sub(digest_of(key, old.version));
+        if let Some(old) = old
+            && is_permanent_value(&old)
+            && is_permanent_value(&new)
+        {
+            self.sum = self.sum.wrapping_add(digest_of(key, new.version));
+            self.sum = self.sum.wrapping_sub(digest_of(key, old.version));
             self.usage.count(new.at, false, u64::wrapping_add);
             self.usage.count(old.at, false, u64::wrapping_sub);
             return;
@@ -190,7 +208,9 @@ impl Shard {
         let is_hidden = key.is_hidden();
         if is_hidden || slot.has_lineage {
             self.updated = apply(self.updated, 1);
-            self.unfinished = apply(self.unfinished, slot.is_unfinished(key).into());
+            if slot.is_unfinished(key) {
+                self.unfinished = apply(self.unfinished, 1);
+            }
         }
 
         if slot.tombstone {
@@ -199,8 +219,8 @@ impl Shard {
             self.expired = apply(self.expired, 1);
         } else if is_hidden {
             self.records = apply(self.records, 1);
-        } else {
-            self.expiring = apply(self.expiring, slot.expires.is_some().into());
+        } else if slot.expires.is_some() {
+            self.expiring = apply(self.expiring, 1);
         }
 
         self.usage.count(slot.at, is_droppable, apply);

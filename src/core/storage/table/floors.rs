@@ -18,7 +18,10 @@ impl Floors {
     /// Returns the version at `token`.
     #[inline]
     pub fn at(&self, token: Token) -> Version {
-        self.steps[..self.steps_upto(token)].last().map_or(Version::ZERO, |(_, floor)| *floor)
+        match self.steps[..self.steps_upto(token)].last() {
+            Some((_, floor)) => *floor,
+            None => Version::ZERO,
+        }
     }
 
     /// Raises the version to `floor` wherever in `range` it is lower.
@@ -33,16 +36,23 @@ impl Floors {
 
     /// Splits `range` wherever the version changes. Returns each piece with its version, ascending.
     pub fn pieces(&self, range: TokenRange) -> impl Iterator<Item = (TokenRange, Version)> {
-        let inside = &self.steps[self.steps_upto(range.first)..self.steps_upto(range.last)];
-        let firsts = once((range.first, self.at(range.first))).chain(inside.iter().copied());
-        let lasts = inside.iter().map(|(next, _)| Token(next.0 - 1)).chain([range.last]);
-        firsts.zip(lasts).map(|((first, floor), last)| (TokenRange { first, last }, floor))
+        let inner_steps = &self.steps[self.steps_upto(range.first)..self.steps_upto(range.last)];
+        // A piece starts where the range does, and at each step inside the range.
+        let first_start = (range.first, self.at(range.first));
+        let starts = once(first_start).chain(inner_steps.iter().copied());
+        // It ends just before the next step, or where the range does.
+        let ends = inner_steps.iter().map(|(next, _)| Token(next.0 - 1)).chain([range.last]);
+        starts.zip(ends).map(|((first, floor), last)| (TokenRange { first, last }, floor))
     }
 
     /// Returns the version's time, summed over the tokens of `range`.
     pub fn area(&self, range: TokenRange) -> u128 {
-        let tokens = |piece: TokenRange| u128::from(piece.last.0 - piece.first.0) + 1;
-        self.pieces(range).map(|(piece, floor)| tokens(piece) * u128::from(floor.time.0)).sum()
+        let mut area = 0;
+        for (piece, floor) in self.pieces(range) {
+            let tokens = u128::from(piece.last.0 - piece.first.0) + 1;
+            area += tokens * u128::from(floor.time.0);
+        }
+        area
     }
 
     /// Returns the number of steps at or before `token`.
@@ -50,10 +60,13 @@ impl Floors {
         self.steps.partition_point(|(first, _)| *first <= token)
     }
 
+    /// Replaces each version in `range` by `change(version)`.
     fn change(&mut self, range: TokenRange, change: impl Fn(Version) -> Version) {
+        // Keep the steps before the range, and add one for each of its pieces.
         let mut steps: Vec<_> =
             self.steps.iter().copied().take_while(|(first, _)| *first < range.first).collect();
         steps.extend(self.pieces(range).map(|(piece, floor)| (piece.first, change(floor))));
+
         // The old version must resume after the range, unless the range ends at the last token.
         if let Some(next) = range.last.0.checked_add(1).map(Token) {
             steps.push((next, self.at(next)));

@@ -37,11 +37,12 @@ impl Slots {
     /// Inserts or replaces the slot of `key`, and returns the old one.
     pub fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
         let packed = PackedSlot::new(slot);
-        let len = self.len();
+        // One lookup serves both cases. The map grows only if the key is new.
+        let len_before = self.len();
         let old = mem::replace(self.map.get_or_insert_with(key, || packed), packed);
+        let was_present = self.len() == len_before;
 
         // Remove the old expiry time before inserting the new one under the same key.
-        let was_present = self.len() == len;
         let old = if was_present { Some(self.take_expiry(key, old)) } else { None };
         if let Some(at) = slot.expires {
             self.expiries.insert(key.clone(), at);
@@ -73,13 +74,16 @@ impl Slots {
         range: TokenRange,
         after: Option<&Key>,
     ) -> impl Iterator<Item = (&Key, Slot)> {
-        let entry = |position: &u32| self.map.at(*position as usize);
-        let is_before =
-            |key: &Key| key.token() < range.first || after.is_some_and(|after| key <= after);
-        let start = self.order.partition_point(|position| is_before(&entry(position).0));
-        let entries = self.order[start..].iter().map(entry);
-        let entries = entries.take_while(move |(key, _)| key.token() <= range.last);
-        entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
+        // Binary search for the first key that is both in the range and after the cursor.
+        let start = self.order.partition_point(|position| {
+            let key = self.key_at(*position);
+            key.token() < range.first || after.is_some_and(|after| key <= after)
+        });
+        self.order[start..]
+            .iter()
+            .map(|position| self.map.at(*position as usize))
+            .take_while(move |(key, _)| key.token() <= range.last)
+            .map(|(key, packed)| (key, self.unpack(key, *packed)))
     }
 
     /// Prepares [`Slots::sorted`]. It takes O(1) if the keys have not changed since the last call.
@@ -92,11 +96,19 @@ impl Slots {
         let mut order: Vec<(Token, u32)> =
             self.map.iter().map(|(key, _)| key.token()).zip(0..).collect();
         order.sort_unstable_by_key(|(token, _)| *token);
-        for ties in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|ties| ties.len() > 1)
-        {
-            ties.sort_unstable_by_key(|(_, position)| &self.map.at(*position as usize).0);
+
+        // Keys with the same token are ordered by their bytes.
+        for ties in order.chunk_by_mut(|(token, _), (next_token, _)| token == next_token) {
+            if ties.len() > 1 {
+                ties.sort_unstable_by_key(|(_, position)| self.key_at(*position));
+            }
         }
         self.order = order.iter().map(|(_, position)| *position).collect();
+    }
+
+    fn key_at(&self, position: u32) -> &Key {
+        let (key, _) = self.map.at(position as usize);
+        key
     }
 
     #[inline]
@@ -126,7 +138,8 @@ struct PackedSlot {
 }
 
 impl PackedSlot {
-    fn new(Slot { version, expires, tombstone, has_lineage, has_intent, at }: Slot) -> PackedSlot {
+    fn new(slot: Slot) -> PackedSlot {
+        let Slot { version, expires, tombstone, has_lineage, has_intent, at } = slot;
         assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
         let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
         let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };

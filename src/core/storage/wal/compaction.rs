@@ -48,7 +48,7 @@ impl Wal {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to compact") };
 
-        // A closed segment has a successor, whose header gives its last sequence number.
+        // Take one more segment: the successor's header gives the inputs' last sequence number.
         let mut inputs: Vec<Segment> = lock(&self.segments)
             .all
             .range(first..)
@@ -69,10 +69,11 @@ impl Wal {
         let header = SegmentHeader { compacted_upto, ..inputs[0].header };
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
+
+        let write_error = |error| StorageError::writing(&output.name, &error);
         // The file exists if this process has abandoned a compaction of the same segment.
-        let file =
-            if_found(self.disk.remove(&output.name)).and_then(|_| self.disk.create(&output.name));
-        let file = file.map_err(|error| StorageError::writing(&output.name, &error))?;
+        if_found(self.disk.remove(&output.name)).map_err(write_error)?;
+        let file = self.disk.create(&output.name).map_err(write_error)?;
 
         let disk = Arc::clone(&self.disk);
         let buffer = header.encode().to_vec();
@@ -148,12 +149,13 @@ impl CompactionWriter {
     pub fn keep(&mut self, at: Location) -> Result<(), StorageError> {
         let reader = match &mut self.reader {
             Some(reader) if reader.segment.ordinal == at.segment => reader,
-            other => {
+            // The record is the first of its input, so open that file.
+            current_reader => {
                 let input = self.inputs.iter().find(|input| input.ordinal == at.segment);
                 let Some(input) = input else {
                     panic!("a record at {at} is in none of the segments that are compacted")
                 };
-                other.insert(SegmentReader::open(&*self.disk, input.clone())?)
+                current_reader.insert(SegmentReader::open(&*self.disk, input.clone())?)
             }
         };
 

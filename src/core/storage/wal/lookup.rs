@@ -6,7 +6,6 @@ use super::{Location, StagedBatch, Wal, WalPosition};
 use crate::storage::record::{self, Record, RecordError};
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
-use crate::types::sync::atomic::Ordering;
 
 impl Wal {
     /// Reads a record and verifies its checksum. A staged record is written first.
@@ -28,8 +27,8 @@ impl Wal {
         locations: &[Location],
         visit: &mut dyn FnMut(Record),
     ) -> Result<(), StorageError> {
-        self.read_chunks(locations, |nth, segment, bytes| {
-            visit(decode_whole(bytes, segment, locations[nth])?);
+        self.read_chunks(locations, |index, segment, bytes| {
+            visit(decode_whole(bytes, segment, locations[index])?);
             Ok(())
         })
     }
@@ -41,39 +40,37 @@ impl Wal {
         locations: &[Location],
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<(), StorageError> {
-        self.read_chunks(locations, |nth, segment, bytes| {
+        self.read_chunks(locations, |index, segment, bytes| {
             record::verify(bytes, segment.seed).map_err(|error| {
-                StorageError::damaged(&segment.name, locations[nth].offset, error)
+                StorageError::damaged(&segment.name, locations[index].offset, error)
             })?;
-            visit(nth, bytes);
+            visit(index, bytes);
             Ok(())
         })
     }
 
+    /// Passes the index of each location to `visit`, with its segment and its bytes.
     fn read_chunks(
         &self,
         locations: &[Location],
         mut visit: impl FnMut(usize, &Segment, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut bytes = Vec::new();
-        let mut done = 0;
-        while let Some(&first) = locations.get(done) {
-            // Extend the chunk for as long as one read is cheaper than two.
-            let is_near = |[previous, at]: &&[Location; 2]| {
-                at.segment == first.segment
-                    && at.offset - first.offset < READ_CHUNK_BYTES
-                    && at.offset - previous.offset < previous.length + MAX_GAP_BYTES
-            };
-            let last = done + locations[done..].array_windows().take_while(is_near).count();
-            let length = locations[last].offset - first.offset + locations[last].length;
-
+        let mut index = 0;
+        while index < locations.len() {
+            // Read a chunk of records at once, including the gaps between them.
+            let chunk = first_chunk(&locations[index..]);
+            let first = chunk[0];
+            let last = chunk[chunk.len() - 1];
+            let length = last.offset - first.offset + last.length;
             bytes.resize(length as usize, 0);
             let segment = self.read_bytes(Location { length, ..first }, &mut bytes)?;
-            for (nth, at) in (done..).zip(&locations[done..=last]) {
+
+            for at in chunk {
                 let start = (at.offset - first.offset) as usize;
-                visit(nth, &segment, &bytes[start..][..at.length as usize])?;
+                visit(index, &segment, &bytes[start..start + at.length as usize])?;
+                index += 1;
             }
-            done = last + 1;
         }
         Ok(())
     }
@@ -81,28 +78,25 @@ impl Wal {
     /// Reads the bytes at `at` into a buffer of the same length, and returns their segment.
     #[inline]
     fn read_bytes(&self, at: Location, bytes: &mut [u8]) -> Result<Segment, StorageError> {
-        if self.written.load(Ordering::Acquire) < WalPosition::from(at).0 {
+        if self.written() < WalPosition::from(at) {
             self.write()?;
         }
 
         // Compaction may rename the file just before we open it. The retry sees the new name.
         let (segment, file) =
             self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
-        let read = file.read_at(at.offset.into(), bytes);
-        read.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
+        file.read_at(at.offset.into(), bytes)
+            .map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
         Ok(segment)
     }
 
     /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a
     /// crash loses.
     pub fn peek(&self, at: Location) -> Result<Record, StorageError> {
-        let staged = self.with_staged(|parts| {
-            let (segment, bytes) =
-                parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
-            let start = at.offset.checked_sub(segment.bytes)?;
-            Some(decode_whole(&bytes[start as usize..][..at.length as usize], segment, at))
-        });
-        staged.unwrap_or_else(|| self.read(at))
+        match self.with_staged(|parts| decode_staged(parts, at))? {
+            Some(record) => Ok(record),
+            None => self.read(at),
+        }
     }
 
     /// Like [`Wal::read_each`], but staged records stay staged.
@@ -111,9 +105,9 @@ impl Wal {
         locations: &[Location],
         visit: &mut dyn FnMut(Record),
     ) -> Result<(), StorageError> {
-        let written = WalPosition(self.written.load(Ordering::Acquire));
-        let (written, staged) =
-            locations.split_at(locations.partition_point(|at| WalPosition::from(*at) <= written));
+        let written_upto = self.written();
+        let count = locations.partition_point(|at| WalPosition::from(*at) <= written_upto);
+        let (written, staged) = locations.split_at(count);
         self.read_each(written, visit)?;
         for at in staged {
             visit(self.peek(*at)?);
@@ -153,16 +147,16 @@ impl Wal {
         })
     }
 
-    /// Calls `look` with the staged bytes of each segment. The segment's length is the offset at
-    /// which they begin.
-    fn with_staged<T>(&self, look: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
+    /// Calls `inspect` with each segment that has staged bytes or is open, paired with those bytes.
+    /// The segment's length is the offset at which they begin.
+    fn with_staged<T>(&self, inspect: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
         // Holding the writer lock ensures that no batch is in flight between the buffer and the
         // file.
         let writer = lock(&self.writer);
         let staging = lock(&self.staging);
         // After a failed write, the buffer no longer begins where the file ends.
         if self.check().is_err() {
-            return look(&[]);
+            return inspect(&[]);
         }
 
         let StagedBatch { bytes, rolls } = &staging.batch;
@@ -175,8 +169,37 @@ impl Wal {
             start = *roll_at;
         }
         parts.push((segment.clone(), &bytes[start..]));
-        look(&parts)
+        inspect(&parts)
     }
+}
+
+/// Returns the leading `locations` for which one read is cheaper than several: at least one.
+fn first_chunk(locations: &[Location]) -> &[Location] {
+    let first = locations[0];
+    let mut count = 1;
+    while let Some(next) = locations.get(count) {
+        let previous = locations[count - 1];
+        let is_near = next.segment == first.segment
+            && next.offset - first.offset < READ_CHUNK_BYTES
+            && next.offset - previous.offset < previous.length + MAX_GAP_BYTES;
+        if !is_near {
+            break;
+        }
+        count += 1;
+    }
+    &locations[..count]
+}
+
+/// Decodes the record at `at` from the [staged](Wal::with_staged) `parts`. Returns `None` if it is
+/// written already.
+fn decode_staged(parts: &[(Segment, &[u8])], at: Location) -> Result<Option<Record>, StorageError> {
+    for (segment, bytes) in parts {
+        if segment.ordinal == at.segment && at.offset >= segment.bytes {
+            let start = (at.offset - segment.bytes) as usize;
+            return decode_whole(&bytes[start..start + at.length as usize], segment, at).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// Decodes the `bytes` from the location `at`, which must be exactly one record.

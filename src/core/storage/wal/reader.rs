@@ -68,7 +68,8 @@ impl SegmentReader {
     /// Skips all but the `last` records, and returns how many it skipped. Reads only lengths;
     /// verifies no checksums.
     pub fn skip_all_but(&mut self, last: usize) -> Result<usize, StorageError> {
-        let mut starts = VecDeque::from([self.offset]);
+        // The offsets of the last records seen, followed by the end of the very last.
+        let mut boundaries = VecDeque::from([self.offset]);
         let mut end = self.offset;
         let mut skipped = 0;
         while let Ok(header) = RecordHeader::read(self.bytes(end, FRAME_BYTES, SCAN_BYTES)?)
@@ -76,13 +77,13 @@ impl SegmentReader {
             && length <= (self.segment.bytes - end) as usize
         {
             end += length as u32;
-            starts.push_back(end);
-            if starts.len() - 1 > last {
-                starts.pop_front();
+            boundaries.push_back(end);
+            if boundaries.len() - 1 > last {
+                boundaries.pop_front();
                 skipped += 1;
             }
         }
-        self.offset = starts[0];
+        self.offset = boundaries[0];
         Ok(skipped)
     }
 
@@ -114,18 +115,22 @@ impl SegmentReader {
         let remaining = self.segment.bytes.saturating_sub(offset) as usize;
         let length = length.min(remaining);
 
-        // An offset before the buffer wraps around, which discards the whole buffer.
-        let mut start = (offset.wrapping_sub(self.buffer_offset) as usize).min(self.buffer.len());
+        // Find `offset` in the buffer. If it is outside, no buffered byte is of use.
+        let mut start = match offset.checked_sub(self.buffer_offset) {
+            Some(distance) => self.buffer.len().min(distance as usize),
+            None => self.buffer.len(),
+        };
+
         let buffered = self.buffer.len() - start;
         if buffered < length {
+            // Move the useful bytes to the front, and read the rest behind them.
             self.buffer.copy_within(start.., 0);
             self.buffer.resize(length.max(read_ahead).min(remaining), 0);
             self.buffer_offset = offset;
             start = 0;
-            let read = self
-                .file
-                .read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..]);
-            read.map_err(|error| StorageError::reading(&self.segment.name, offset, &error))?;
+            self.file
+                .read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..])
+                .map_err(|error| StorageError::reading(&self.segment.name, offset, &error))?;
         }
         Ok(&self.buffer[start..start + length])
     }

@@ -111,10 +111,10 @@ pub(super) fn recover(
             replay(at, record);
         })?;
 
-    // Find out what was lost. If there is a loss marker, an interrupted `--recover prefix` moved
-    // the newest segments aside.
-    report.lacks_end =
-        files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
+    // Find out what was lost. The newest segment may be missing, unless a loss marker shows that an
+    // interrupted `--recover prefix` moved it aside.
+    let is_newest_missing = files.newest.last() > files.segments.last();
+    report.lacks_end = is_newest_missing && files.loss != Some(LossMarker::Promises);
     let mut loss = files.loss;
     if let Some(error) = corruption(directory, damage.as_ref(), &report) {
         if !options.recover_prefix {
@@ -127,8 +127,8 @@ pub(super) fn recover(
         loss = loss.max(Some(LossMarker::Writes));
     }
 
-    let unproven = match segments.last() {
-        Some(last) => Some(read_end(disk, last, &unproven)?),
+    let tail = match segments.last() {
+        Some(last) => Some(read_tail(disk, last, &unproven)?),
         None => None,
     };
 
@@ -151,29 +151,29 @@ pub(super) fn recover(
     remove(disk, &superseded)?;
 
     // Cut off a torn write, and make the rest durable.
-    let last_file = match (segments.last_mut(), unproven) {
-        (Some(last), Some(end)) => Some(make_durable(disk, last, &end, &mut report)?),
+    let last_file = match (segments.last_mut(), tail) {
+        (Some(last), Some(tail)) => Some(make_durable(disk, last, &tail, &mut report)?),
         _ => None,
     };
     if loss.is_some()
-        && let Some(full) = report.failure.take()
+        && let Some(error) = report.failure.take()
     {
-        // The loss could not be logged.
-        return Err(full);
+        // The disk is full, so the loss cannot be logged.
+        return Err(error);
     }
     if files.is_unsynced && report.failure.is_none() {
         remove(disk, &[unsynced_name(directory)])?;
     }
 
     // Append to the last segment, or to a new one. A compacted segment takes no appends.
-    let open_segment = segments.pop_if(|last| last.header.compacted_upto.is_none());
-    let (file, segment) = match last_file.zip(open_segment) {
-        Some(last) => last,
-        None => {
-            let header = SegmentHeader::after(identity.uid, report.last_sequence, epoch);
-            let segment = Segment::new(directory, ordinal(files.segments.len()), header);
-            (segment.create(disk, directory)?, segment)
-        }
+    let (file, segment) = if let Some(file) = last_file
+        && let Some(segment) = segments.pop_if(|last| last.header.compacted_upto.is_none())
+    {
+        (file, segment)
+    } else {
+        let header = SegmentHeader::after(identity.uid, report.last_sequence, epoch);
+        let segment = Segment::new(directory, ordinal(files.segments.len()), header);
+        (segment.create(disk, directory)?, segment)
     };
     let mut end = WrittenEnd { segment, file, last_sequence: report.last_sequence };
 
@@ -181,7 +181,7 @@ pub(super) fn recover(
         // A node must be able to start on a full disk. A stale marker is safe; a crash can leave
         // one too.
         Err(StorageError::DiskFull { .. }) if loss.is_none() => {}
-        marked => marked?,
+        result => result?,
     }
 
     // Move the loss from its marker into the WAL, which can take records now.
@@ -254,19 +254,27 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<WalFiles, Stora
     Ok(files)
 }
 
-/// Returns the offset and the bytes of the `unproven` records of a segment, with its trailer if it
-/// has one.
-fn read_end(
+/// The end of the last segment, which recovery rewrites in place.
+struct UnprovenTail {
+    offset: u32,
+    /// The unproven records, and the trailer if the segment has one.
+    bytes: Vec<u8>,
+}
+
+/// Reads the records of a segment at the `unproven` offsets.
+fn read_tail(
     disk: &dyn Disk,
     segment: &Segment,
     unproven: &VecDeque<u32>,
-) -> Result<(u32, Vec<u8>), StorageError> {
+) -> Result<UnprovenTail, StorageError> {
     let offset = unproven.front().copied().unwrap_or(segment.bytes);
-    let end = segment.open(disk)?.read(offset.into(), (segment.bytes - offset).into());
-    let mut end = end.map_err(|error| StorageError::reading(&segment.name, offset, &error))?;
+    let mut bytes = segment
+        .open(disk)?
+        .read(offset.into(), (segment.bytes - offset).into())
+        .map_err(|error| StorageError::reading(&segment.name, offset, &error))?;
 
     // Verify again, because the page cache may have evicted these bytes since the scan.
-    let mut rest = &end[..];
+    let mut rest = &bytes[..];
     while !rest.is_empty() {
         match RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed)) {
             Ok(length) => rest = &rest[length..],
@@ -278,29 +286,29 @@ fn read_end(
     }
 
     if segment.header.has_trailer() {
-        end.extend(record::trailer(segment.seed, segment.bytes));
+        bytes.extend(record::trailer(segment.seed, segment.bytes));
     }
-    Ok((offset, end))
+    Ok(UnprovenTail { offset, bytes })
 }
 
 /// Truncates the `last` segment to its valid prefix, rewrites its unproven records, and fsyncs it.
 fn make_durable(
     disk: &dyn Disk,
     last: &mut Segment,
-    (offset, end): &(u32, Vec<u8>),
+    tail: &UnprovenTail,
     report: &mut WalRecovery,
 ) -> Result<Arc<dyn DiskFile>, StorageError> {
     let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?;
-    let failed = |error| StorageError::writing(&last.name, &error);
-    match file.rewrite((*offset).into(), end).map_err(failed) {
+    let write_error = |error| StorageError::writing(&last.name, &error);
+    match file.rewrite(tail.offset.into(), &tail.bytes).map_err(write_error) {
         // A node must be able to start on a full disk. It is then read-only, as after any failed
         // write.
-        Err(full @ StorageError::DiskFull { .. }) => report.failure = Some(full),
-        rewritten => rewritten?,
+        Err(error @ StorageError::DiskFull { .. }) => report.failure = Some(error),
+        result => result?,
     }
     // Fsync even if nothing was truncated: after a process crash the tail may be only in the page
     // cache.
-    file.sync().map_err(failed)?;
+    file.sync().map_err(write_error)?;
     Ok(file)
 }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::files::{self, WalFiles};
 use super::reader::{ScanItem, SegmentReader};
 use super::segments::Segment;
-use super::{Location, SegmentInfo, Wal, WalIdentity};
+use super::{Location, Wal, WalIdentity};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::record::{HEADER_BYTES, Record};
@@ -32,37 +32,12 @@ impl Wal {
         }
 
         for info in self.segments() {
-            let Segment { name, header, .. } = self.segment(info.segment)?;
-            let damaged = |offset, why: &str| StorageError::damaged(&name, offset, why);
-            let Ok(index) = unread.binary_search(&header.first_sequence) else {
-                return Err(damaged(0, "the file is missing"));
+            let segment = Segment { bytes: info.bytes, ..self.segment(info.segment)? };
+            let Ok(index) = unread.binary_search(&segment.header.first_sequence) else {
+                return Err(StorageError::damaged(&segment.name, 0, "the file is missing"));
             };
             unread.remove(index);
-
-            // The file must match what the WAL remembers of it.
-            let found =
-                Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
-            if found.header != header {
-                return Err(damaged(0, "the header is corrupt"));
-            }
-            if found.lacks_trailer {
-                return Err(damaged(found.bytes, "it does not end with its trailer"));
-            }
-            if found.bytes != info.bytes {
-                let why = format!("it has {} bytes, expected {}", found.bytes, info.bytes);
-                return Err(damaged(found.bytes.min(info.bytes), &why));
-            }
-
-            let mut reader = SegmentReader::open(&*self.disk, found)?;
-            loop {
-                match reader.next()? {
-                    ScanItem::Record(at, record) => visit(at, record),
-                    ScanItem::Invalid(error) => {
-                        return Err(damaged(reader.offset, &error.to_string()));
-                    }
-                    ScanItem::End => break,
-                }
-            }
+            self.scan_segment(&segment, visit)?;
         }
 
         if let Some(&first) = unread.first() {
@@ -70,6 +45,37 @@ impl Wal {
             return Err(StorageError::damaged(&name, 0, "the log has no such segment"));
         }
         Ok(())
+    }
+
+    /// Checks that a file matches what the WAL remembers of its `segment`, and passes its records
+    /// to `visit`.
+    fn scan_segment(
+        &self,
+        segment: &Segment,
+        visit: &mut dyn FnMut(Location, Record),
+    ) -> Result<(), StorageError> {
+        let damaged = |offset, why: &str| StorageError::damaged(&segment.name, offset, why);
+        let first = segment.header.first_sequence;
+        let on_disk = Segment::load(&*self.disk, &self.identity, segment.ordinal, first)??;
+        if on_disk.header != segment.header {
+            return Err(damaged(0, "the header is corrupt"));
+        }
+        if on_disk.lacks_trailer {
+            return Err(damaged(on_disk.bytes, "it does not end with its trailer"));
+        }
+        if on_disk.bytes != segment.bytes {
+            let why = format!("it has {} bytes, expected {}", on_disk.bytes, segment.bytes);
+            return Err(damaged(on_disk.bytes.min(segment.bytes), &why));
+        }
+
+        let mut reader = SegmentReader::open(&*self.disk, on_disk)?;
+        loop {
+            match reader.next()? {
+                ScanItem::Record(at, record) => visit(at, record),
+                ScanItem::Invalid(error) => return Err(damaged(reader.offset, &error.to_string())),
+                ScanItem::End => return Ok(()),
+            }
+        }
     }
 }
 
@@ -81,7 +87,7 @@ impl Wal {
 #[derive(Debug, Default)]
 pub struct WalFollower {
     /// The segments, each with the length that was read.
-    read: Vec<Segment>,
+    segments: Vec<Segment>,
     /// The number of bytes after the last valid record.
     invalid_bytes: u64,
 }
@@ -123,10 +129,12 @@ impl WalFollower {
         wal: &Wal,
         last: usize,
     ) -> NewRecords {
-        let written = |info: &SegmentInfo| {
-            Some(Segment { bytes: info.bytes, ..wal.segment(info.segment).ok()? })
-        };
-        self.read_last(disk, wal.segments().iter().map_while(written).collect(), last)
+        let mut segments = Vec::new();
+        for info in wal.segments() {
+            let Ok(segment) = wal.segment(info.segment) else { break };
+            segments.push(Segment { bytes: info.bytes, ..segment });
+        }
+        self.read_last(disk, segments, last)
     }
 
     fn read_last(&mut self, disk: &dyn Disk, segments: Vec<Segment>, last: usize) -> NewRecords {
@@ -135,6 +143,7 @@ impl WalFollower {
             records.push_back(record);
             true
         });
+        // `follow` yields the last records of each segment, which may be too many in all.
         records.drain(..records.len().saturating_sub(last));
         NewRecords { continues, count, last: records }
     }
@@ -151,6 +160,7 @@ impl WalFollower {
         self.follow(disk, segments_on(disk, identity), last, visit)
     }
 
+    /// Like [`WalFollower::read_each`], given the WAL's current `segments`.
     fn follow(
         &mut self,
         disk: &dyn Disk,
@@ -159,19 +169,16 @@ impl WalFollower {
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
         // The old offsets are valid only if appends were the only change. Compaction moves records.
-        let known = std::mem::take(&mut self.read);
-        let continues = (1..=segments.len()).contains(&known.len())
-            && known
-                .iter()
-                .zip(&segments)
-                .all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
+        let old_segments = std::mem::take(&mut self.segments);
+        let continues = has_only_grown(&old_segments, &segments);
 
-        let mut count = 0;
+        // All bytes count as invalid until a reader has passed them.
         self.invalid_bytes = segments.iter().map(|segment| u64::from(segment.bytes)).sum();
+        let mut count = 0;
         for (index, segment) in segments.into_iter().enumerate() {
             let lacks_trailer = segment.lacks_trailer;
             let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
-            if continues && let Some(old) = known.get(index) {
+            if continues && let Some(old) = old_segments.get(index) {
                 reader.offset = old.bytes;
             }
 
@@ -184,7 +191,7 @@ impl WalFollower {
             }
 
             self.invalid_bytes -= u64::from(reader.offset);
-            self.read.push(Segment { bytes: reader.offset, ..reader.segment });
+            self.segments.push(Segment { bytes: reader.offset, ..reader.segment });
             // Continuing with the next segment would leave a gap in the records.
             if reader.offset < reader.segment.bytes || lacks_trailer {
                 break;
@@ -195,14 +202,14 @@ impl WalFollower {
 
     /// Returns the size of the files at the last read.
     pub fn size(&self) -> WalSize {
-        let bytes = self.read.iter().map(|segment| u64::from(segment.bytes)).sum();
-        WalSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
+        let bytes = self.segments.iter().map(|segment| u64::from(segment.bytes)).sum();
+        WalSize { segments: self.segments.len(), bytes, invalid_bytes: self.invalid_bytes }
     }
 
     /// Returns the sequence number of the last record read that ends within the given `length` of
     /// its file. Only the last segment is checked, because closed segments are fully fsynced.
     pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
-        let Some(last) = self.read.last() else { return 0 };
+        let Some(last) = self.segments.last() else { return 0 };
         let length = length(&last.name).unwrap_or(u64::MAX);
         let bytes = length.clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
 
@@ -215,6 +222,15 @@ impl WalFollower {
             last.header.previous_last
         }
     }
+}
+
+/// Returns `true` if appends alone can have turned the `old` segments, at least one, into the `new`
+/// ones.
+fn has_only_grown(old: &[Segment], new: &[Segment]) -> bool {
+    if old.is_empty() || old.len() > new.len() {
+        return false;
+    }
+    old.iter().zip(new).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes)
 }
 
 /// Returns the segments in a WAL's directory, up to the first that cannot be loaded.

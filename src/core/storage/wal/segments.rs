@@ -1,6 +1,7 @@
 //! Segment files, and the map that tracks them and limits how many are open.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use super::{Location, Wal, WalIdentity, WalPosition, files};
 use crate::storage::disk::{Disk, DiskFile};
@@ -10,7 +11,6 @@ use crate::storage::record::{
 };
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
-use crate::types::sync::atomic::Ordering;
 
 /// One file of the WAL.
 #[derive(Clone, Debug)]
@@ -47,11 +47,8 @@ impl Segment {
         first: u64,
     ) -> Result<Result<Segment, StorageError>, StorageError> {
         let file = files::segment_name(&identity.directory, first);
-        let start = disk.open(&file).and_then(|opened| {
-            let size = opened.size()?;
-            Ok((size, opened.read(0, size.min(HEADER_BYTES as u64))?))
-        });
-        let (size, bytes) = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
+        let read_error = |error| StorageError::reading(&file, 0, &error);
+        let (size, bytes) = read_header(disk, &file).map_err(read_error)?;
 
         let corrupt = |why: &str| Ok(Err(StorageError::damaged(&file, 0, why)));
         let header = match SegmentHeader::decode(&bytes) {
@@ -62,9 +59,10 @@ impl Segment {
                 return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
             }
             Err(HeaderError::NoMagic) => {
-                let start =
-                    disk.open(&file).and_then(|opened| opened.read(0, size.min(SEARCHED_BYTES)));
-                let start = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
+                let start = disk
+                    .open(&file)
+                    .and_then(|handle| handle.read(0, size.min(SEARCHED_BYTES)))
+                    .map_err(read_error)?;
                 if !is_overwritten_segment(&start, identity.uid, first) {
                     return Err(StorageError::Foreign { file });
                 }
@@ -94,14 +92,15 @@ impl Segment {
     /// Subtracts the trailer from `bytes`, which holds the file size, or sets `lacks_trailer`.
     fn without_trailer(self, disk: &dyn Disk) -> Result<Segment, StorageError> {
         let end = self.bytes - TRAILER_BYTES as u32;
-        let last = self.open(disk)?.read(end.into(), TRAILER_BYTES as u64);
-        let last = last.map_err(|error| StorageError::reading(&self.name, end, &error))?;
-        let is_trailer = end >= HEADER_BYTES as u32 && last == record::trailer(self.seed, end);
-        Ok(if is_trailer {
-            Segment { bytes: end, ..self }
+        let last_bytes = self
+            .open(disk)?
+            .read(end.into(), TRAILER_BYTES as u64)
+            .map_err(|error| StorageError::reading(&self.name, end, &error))?;
+        if end >= HEADER_BYTES as u32 && last_bytes == record::trailer(self.seed, end) {
+            Ok(Segment { bytes: end, ..self })
         } else {
-            Segment { lacks_trailer: true, ..self }
-        })
+            Ok(Segment { lacks_trailer: true, ..self })
+        }
     }
 
     /// Creates the file. It is renamed into place after its header is fsynced, so a crash cannot
@@ -144,6 +143,13 @@ impl Segment {
     }
 }
 
+/// Returns the size of a file, and as many bytes of a header as it has.
+fn read_header(disk: &dyn Disk, name: &str) -> io::Result<(u64, Vec<u8>)> {
+    let file = disk.open(name)?;
+    let size = file.size()?;
+    Ok((size, file.read(0, size.min(HEADER_BYTES as u64))?))
+}
+
 /// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of
 /// the WAL `uid`.
 ///
@@ -166,14 +172,24 @@ fn is_text(bytes: &[u8]) -> bool {
 /// other segments.
 fn has_record(bytes: &[u8], uid: u64, first: u64) -> bool {
     let seed = record::seed(uid, first);
-    let candidates = (0..bytes.len()).filter_map(|at| {
-        let header = RecordHeader::read(&bytes[at..]).ok()?;
-        let is_near =
-            header.sequence.checked_sub(first).is_some_and(|distance| distance <= u32::MAX.into());
-        (header.is_plausible() && is_near && header.checked_length().is_ok())
-            .then_some((at, header))
-    });
-    candidates.take(MAX_CANDIDATES).any(|(at, header)| header.verify(&bytes[at..], seed).is_ok())
+    let mut candidates = 0;
+    for at in 0..bytes.len() {
+        // Cheap tests rule out most offsets before any checksum is computed.
+        let Ok(header) = RecordHeader::read(&bytes[at..]) else { continue };
+        let is_near = header.sequence >= first && header.sequence - first <= u64::from(u32::MAX);
+        if !is_near || !header.is_plausible() || header.checked_length().is_err() {
+            continue;
+        }
+
+        if header.verify(&bytes[at..], seed).is_ok() {
+            return true;
+        }
+        candidates += 1;
+        if candidates == MAX_CANDIDATES {
+            break;
+        }
+    }
+    false
 }
 
 /// The segments of one WAL.
@@ -229,17 +245,17 @@ pub struct SegmentInfo {
 impl Wal {
     /// Returns all segments, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
-        let written = self.written.load(Ordering::Acquire);
-        let written_segment = (written >> 32) as u32;
-        let written_offset = written as u32;
-
+        let written = self.written();
         let all = &lock(&self.segments).all;
-        let info = |(index, &Segment { ordinal, bytes, .. }): (usize, &Segment)| {
+        let mut infos = Vec::with_capacity(all.len());
+        for (index, segment) in all.values().enumerate() {
             // Writes do not update the map, so the open segment's length there is stale.
-            let bytes = if ordinal == written_segment { written_offset } else { bytes };
-            SegmentInfo { segment: ordinal, bytes, closed: index + 1 < all.len() }
-        };
-        all.values().enumerate().map(info).collect()
+            let is_open = segment.ordinal == written.segment();
+            let bytes = if is_open { written.offset() } else { segment.bytes };
+            let closed = index + 1 < all.len();
+            infos.push(SegmentInfo { segment: segment.ordinal, bytes, closed });
+        }
+        infos
     }
 
     /// Returns the written bytes of all segments.

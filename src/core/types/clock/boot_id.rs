@@ -13,8 +13,12 @@ use std::hash::{BuildHasher, RandomState};
 
 /// Returns the id of this boot, which is never 0.
 pub fn id() -> u128 {
-    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    text.ok().and_then(|text| parse(&text)).unwrap_or_else(unique)
+    if let Ok(text) = fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        && let Some(id) = parse(&text)
+    {
+        return id;
+    }
+    unique()
 }
 
 /// Returns 64 random bits, from the keys that the standard library draws from the operating system

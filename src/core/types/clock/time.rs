@@ -56,35 +56,39 @@ impl ProcessClock {
     /// Observes a version from a WAL or a reply, so that later versions are higher.
     pub fn observe(&self, version: Version) {
         let counter = u64::from(version.counter);
-        let seen = if counter <= COUNTER_MAX && version.coordinator <= COORDINATOR {
+        let word = if counter <= COUNTER_MAX && version.coordinator <= COORDINATOR {
             version.time.0.min(TIME_MAX) << COUNTER_BITS | counter
         } else {
             // The version is from another clock. Skip its microsecond, in which our versions could
             // sort below it.
             version.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
         };
-        self.last.fetch_max(seen, Ordering::Relaxed);
+        self.last.fetch_max(word, Ordering::Relaxed);
         // If the version is ahead, reading the clock advances `started` so that time continues from
         // there.
         self.now();
     }
 
+    /// Returns the time, given that the system clock shows `wall`.
+    ///
+    /// *Steady time* is `started` plus the monotonic clock. It follows jumps ahead, but not steps
+    /// back.
     fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Duration) -> Time {
         let wall = wall.min(LATEST);
-        let known = wall.max(self.last_time());
+        let highest = wall.max(self.last_time());
         // Read the monotonic clock last. Otherwise a thread descheduled between the reads would
         // mistake its pause for a wall clock jump, and advance this clock permanently.
         let elapsed = read_elapsed();
-        let steady = Time(self.started.load(Ordering::Relaxed)) + elapsed;
+        let steady_time = Time(self.started.load(Ordering::Relaxed)) + elapsed;
 
         // The wall clock has jumped ahead, or a version was ahead. Steady time continues from
         // there.
-        if known.since(steady) > JITTER {
-            self.started.fetch_max((known - elapsed).0, Ordering::Relaxed);
+        if highest.since(steady_time) > JITTER {
+            self.started.fetch_max((highest - elapsed).0, Ordering::Relaxed);
         }
         // The wall clock is behind, for example after a step back. Only steady time keeps TTLs
         // running then.
-        if steady.since(wall) > JITTER { known.max(steady) } else { known }
+        if steady_time.since(wall) > JITTER { highest.max(steady_time) } else { highest }
     }
 
     fn last_time(&self) -> Time {
@@ -96,16 +100,18 @@ impl ProcessClock {
         if cfg!(shuttle) { Duration::ZERO } else { self.monotonic.elapsed() }
     }
 
+    /// Assigns the next version: the first one at `wall`, or else the successor of the last one.
     fn version_at(&self, wall: Time) -> Version {
-        let wall = wall.min(LATEST).0 << COUNTER_BITS;
-        let after = |last: u64| wall.max(last.saturating_add(1));
+        let wall_word = wall.min(LATEST).0 << COUNTER_BITS;
+        let next_word = |last: u64| wall_word.max(last.saturating_add(1));
         // Relaxed suffices: updates to one atomic are totally ordered, and a thread that learns of
         // another's write has synchronised with it by other means.
-        let updated =
-            self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
+        let result = self
+            .last
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next_word(last)));
         // The update never fails, and returns the previous value.
-        let (Ok(last) | Err(last)) = updated;
-        let word = after(last);
+        let (Ok(last) | Err(last)) = result;
+        let word = next_word(last);
         Version {
             time: Time(word >> COUNTER_BITS),
             coordinator: COORDINATOR,

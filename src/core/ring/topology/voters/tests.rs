@@ -122,7 +122,7 @@ fn voters_converge_in_one_step() {
             );
             assert_eq!(
                 record.voters.len(),
-                wanted(members.len()),
+                voter_count(members.len()),
                 "from {voters:?} over {nodes:?}"
             );
         }

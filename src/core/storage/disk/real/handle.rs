@@ -11,7 +11,7 @@ use rustix::fs::{
 use rustix::io::{Errno, retry_on_intr};
 use rustix::path::Arg;
 
-use super::{RealFile, check_name, is_system_entry};
+use super::{RealFile, check_path, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
@@ -41,9 +41,9 @@ impl RealDisk {
 
     /// Returns `true` if `name` is a regular file with no other hard links.
     pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
-        let found = self
+        let stat = self
             .in_parent(name, |parent, name| Ok(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?))?;
-        Ok(FileType::from_raw_mode(found.st_mode) == FileType::RegularFile && found.st_nlink <= 1)
+        Ok(FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile && stat.st_nlink <= 1)
     }
 
     fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
@@ -75,7 +75,7 @@ impl RealDisk {
             let is_dir = match entry.file_type() {
                 // Some file systems do not give the type in the listing.
                 FileType::Unknown => is_dir(&directory, entry.file_name())?,
-                known => known == FileType::Directory,
+                file_type => file_type == FileType::Directory,
             };
             let name = entry.file_name().to_string_lossy().into_owned();
             names.push(if is_dir { name + "/" } else { name });
@@ -95,7 +95,7 @@ impl RealDisk {
         name: &str,
         work: impl FnOnce(BorrowedFd<'_>, &str) -> io::Result<T>,
     ) -> io::Result<T> {
-        check_name(name)?;
+        check_path(name)?;
         match name.rsplit_once('/') {
             Some((dir, last)) => work(self.directory(dir)?.as_fd(), last),
             None => work(self.root.as_fd(), name),
@@ -128,8 +128,8 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.in_parent(from, |old, from| {
-            self.in_parent(to, |new, to| Ok(renameat(old, from, new, to)?))
+        self.in_parent(from, |from_dir, from| {
+            self.in_parent(to, |to_dir, to| Ok(renameat(from_dir, from, to_dir, to)?))
         })
     }
 
@@ -138,7 +138,7 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        check_name(dir)?;
+        check_path(dir)?;
         // Remove OS files too, because the directory must be empty.
         let Some(names) = if_found(self.entries(dir))? else { return Ok(()) };
         for name in names {
@@ -164,6 +164,6 @@ fn open_entry(directory: impl AsFd, name: &str, flags: OFlags) -> io::Result<Fil
 
 /// Returns `true` if `name` in `directory` is a directory, and not a link to one.
 fn is_dir(directory: impl AsFd, name: impl Arg) -> io::Result<bool> {
-    let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
-    Ok(FileType::from_raw_mode(found.st_mode) == FileType::Directory)
+    let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
 
-use super::{RealFile, check_name, is_system_entry};
+use super::{RealFile, check_path, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
@@ -25,7 +25,7 @@ impl PathDisk {
 
     /// Returns the path of `name`. Fails if any component is a symbolic link or a junction.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
-        check_name(name)?;
+        check_path(name)?;
         let mut path = self.root.clone();
         for part in name.split('/') {
             path.push(part);
@@ -59,7 +59,7 @@ impl PathDisk {
     /// Returns `true` if `name` is a regular file. The standard library cannot count its hard links
     /// on Windows.
     pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
-        check_name(name)?;
+        check_path(name)?;
         Ok(self.root.join(name).symlink_metadata()?.is_file())
     }
 }
@@ -150,7 +150,8 @@ fn repeat(
         match transfer(done) {
             Ok(0) => return Err(stuck.into()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            result => done += result?,
+            Err(error) => return Err(error),
+            Ok(count) => done += count,
         }
     }
     Ok(())

@@ -24,10 +24,10 @@ pub fn set_aside(
     damage: &WalDamage,
 ) -> Result<String, StorageError> {
     let first = wal.segments[damage.index];
-    let damaged = files::segment_name(directory, first);
-    let copy = unused_name(wal, &damaged);
+    let corrupt_file = files::segment_name(directory, first);
+    let copy = unused_name(wal, &corrupt_file);
 
-    let set_aside = || {
+    let move_files = || -> io::Result<()> {
         if wal.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
@@ -35,9 +35,10 @@ pub fn set_aside(
         // before this line.
         disk.sync_dir(directory)?;
 
+        // A file with a valid prefix stays in the WAL, so it is copied.
         if damage.has_valid_prefix {
             let temporary = files::temporary_name(directory, first);
-            copy_file(disk, &damaged, &temporary)?;
+            copy_file(disk, &corrupt_file, &temporary)?;
             disk.rename(&temporary, &copy)?;
             // Without the later segments the corruption may look like a torn write, which any
             // recovery would truncate.
@@ -48,9 +49,14 @@ pub fn set_aside(
             let later = files::segment_name(directory, later_first);
             disk.rename(&later, &unused_name(wal, &later))?;
         }
-        if damage.has_valid_prefix { Ok(()) } else { disk.rename(&damaged, &copy) }
+
+        // A file without a valid prefix is moved as a whole.
+        if !damage.has_valid_prefix {
+            disk.rename(&corrupt_file, &copy)?;
+        }
+        Ok(())
     };
-    set_aside().map_err(|error| StorageError::writing(&damaged, &error))?;
+    move_files().map_err(|error| StorageError::writing(&corrupt_file, &error))?;
     Ok(copy)
 }
 
@@ -61,12 +67,14 @@ pub fn log_loss(
     epoch: Epoch,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
-    let lost = if loss == LossMarker::Promises { LostData::Synced } else { LostData::Unsynced };
-    let mut bodies = vec![RecordBody::Recovering { lost }];
-    if loss == LossMarker::Promises {
-        // An empty ballot means that the votes are lost.
-        bodies.push(RecordBody::Ballot { encoded: Vec::new() });
-    }
+    let bodies = match loss {
+        LossMarker::Writes => vec![RecordBody::Recovering { lost: LostData::Unsynced }],
+        LossMarker::Promises => vec![
+            RecordBody::Recovering { lost: LostData::Synced },
+            // An empty ballot means that the votes are lost.
+            RecordBody::Ballot { encoded: Vec::new() },
+        ],
+    };
 
     for body in bodies {
         let sequence = end.last_sequence + 1;
@@ -86,9 +94,9 @@ pub fn log_loss(
 /// Removes the loss markers, durably. The loss must be in the WAL by now.
 pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     for marker in LossMarker::ALL.map(|loss| files::marker_name(directory, loss)) {
-        let failed = |error: io::Error| StorageError::writing(&marker, &error);
-        if if_found(disk.remove(&marker)).map_err(failed)?.is_some() {
-            disk.sync_dir(directory).map_err(failed)?;
+        let write_error = |error: io::Error| StorageError::writing(&marker, &error);
+        if if_found(disk.remove(&marker)).map_err(write_error)?.is_some() {
+            disk.sync_dir(directory).map_err(write_error)?;
         }
     }
     Ok(())

@@ -41,19 +41,19 @@ pub struct WalDamage {
 }
 
 impl WalScan {
-    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the valid
-    /// records to `replay`.
+    /// Reads the segments that begin with `first_sequences`, and passes the valid records to
+    /// `replay`.
     pub fn run(
         disk: &dyn Disk,
         identity: &WalIdentity,
-        firsts: &[u64],
+        first_sequences: &[u64],
         interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<WalScan, StorageError> {
         // Load all headers first, so that a foreign file or a newer format is rejected before any
         // record is replayed.
         let mut segments = Vec::new();
-        for (index, first) in firsts.iter().enumerate() {
+        for (index, first) in first_sequences.iter().enumerate() {
             segments.push(Segment::load(disk, identity, wal::ordinal(index), *first)?);
         }
 
@@ -71,19 +71,19 @@ impl WalScan {
 
             let segment =
                 segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
-            let has_valid_prefix = segment.is_ok();
-            let is_last = index + 1 == firsts.len();
-            let damage = match segment {
-                Ok(segment) => {
-                    scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?
+            let segment = match segment {
+                Ok(segment) => segment,
+                Err(error) => {
+                    scan.damage = Some(WalDamage { error, index, has_valid_prefix: false });
+                    break;
                 }
-                Err(error) => Some(error),
             };
-            if let Some(error) = damage {
-                return Ok(WalScan {
-                    damage: Some(WalDamage { error, index, has_valid_prefix }),
-                    ..scan
-                });
+
+            let reader = SegmentReader::open(disk, segment)?;
+            let is_last = index + 1 == first_sequences.len();
+            if let Some(error) = scan.read(reader, is_last, interrupt, replay)? {
+                scan.damage = Some(WalDamage { error, index, has_valid_prefix: true });
+                break;
             }
         }
         Ok(scan)
@@ -117,36 +117,9 @@ impl WalScan {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
         self.unproven.clear();
+        let (valid_bytes, error) = self.replay_records(&mut reader, interrupt, replay)?;
 
-        let (valid_bytes, error) = loop {
-            // A compacted segment may skip sequence numbers.
-            let next = self.report.last_sequence + 1;
-            let expected = next..=header.compacted_upto.unwrap_or(next);
-            let item = reader.next()?;
-            if self.report.records >= SHORT_WAL_RECORDS && interrupt.load(Ordering::Relaxed) {
-                return Err(StorageError::Interrupted);
-            }
-
-            match item {
-                ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
-                    self.report.last_sequence = record.sequence;
-                    self.epoch = record.epoch;
-                    self.report.records += 1;
-
-                    // This record proves that those up to its `synced` field were fsynced.
-                    let unsynced = record.sequence.saturating_sub(record.synced).max(1);
-                    while self.unproven.len() as u64 >= unsynced {
-                        self.unproven.pop_front();
-                    }
-                    self.unproven.push_back(at.offset);
-                    replay(at, record);
-                }
-                ScanItem::Record(at, _) => break (at.offset, Some(RecordError::Sequence)),
-                ScanItem::Invalid(error) => break (reader.offset, Some(error)),
-                ScanItem::End => break (reader.segment.bytes, None),
-            }
-        };
-
+        // Decide whether the segment ends in corruption, and why.
         let why = match error {
             None if reader.segment.lacks_trailer => Some("the file is truncated".to_owned()),
             None => None,
@@ -167,10 +140,54 @@ impl WalScan {
         self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
         let lacks_trailer = header.has_trailer() && why.is_some();
         self.segments.push(Segment { bytes: valid_bytes, lacks_trailer, ..reader.segment });
-        Ok(why.map(|why| match header.compacted_upto {
-            Some(_) => StorageError::BadCompaction { file, offset, why },
-            None => StorageError::Damaged { file, offset, why },
-        }))
+
+        let Some(why) = why else { return Ok(None) };
+        match header.compacted_upto {
+            Some(_) => Ok(Some(StorageError::BadCompaction { file, offset, why })),
+            None => Ok(Some(StorageError::Damaged { file, offset, why })),
+        }
+    }
+
+    /// Replays records up to the end of the segment, or up to the first invalid one. Returns the
+    /// length of the valid prefix, and the error that follows it, if any.
+    fn replay_records(
+        &mut self,
+        reader: &mut SegmentReader,
+        interrupt: &InterruptFlag,
+        replay: &mut dyn FnMut(Location, Record),
+    ) -> Result<(u32, Option<RecordError>), StorageError> {
+        let compacted_upto = reader.segment.header.compacted_upto;
+        loop {
+            let item = reader.next()?;
+            if self.report.records >= SHORT_WAL_RECORDS && interrupt.load(Ordering::Relaxed) {
+                return Err(StorageError::Interrupted);
+            }
+            let (at, record) = match item {
+                ScanItem::Record(at, record) => (at, record),
+                ScanItem::Invalid(error) => return Ok((reader.offset, Some(error))),
+                ScanItem::End => return Ok((reader.segment.bytes, None)),
+            };
+
+            // A compacted segment may skip sequence numbers.
+            let next = self.report.last_sequence + 1;
+            let expected = next..=compacted_upto.unwrap_or(next);
+            if !expected.contains(&record.sequence) {
+                return Ok((at.offset, Some(RecordError::Sequence)));
+            }
+
+            self.report.last_sequence = record.sequence;
+            self.report.records += 1;
+            self.epoch = record.epoch;
+
+            // This record proves that those up to its `synced` field were fsynced. The later ones,
+            // including itself, are unproven.
+            let max_unproven = record.sequence.saturating_sub(record.synced).max(1);
+            while self.unproven.len() as u64 >= max_unproven {
+                self.unproven.pop_front();
+            }
+            self.unproven.push_back(at.offset);
+            replay(at, record);
+        }
     }
 
     /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is
@@ -201,12 +218,14 @@ impl WalScan {
 /// Sequence numbers grow by at most one per [`FRAME_BYTES`], which rules out most offsets without
 /// computing a checksum. The search is linear unless stored values were crafted to slow it down.
 fn find_sync_proof(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
-    (1..rest.len()).find(|&at| {
-        let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
-        RecordHeader::read(&rest[at..]).is_ok_and(|header| {
-            let says_synced =
-                header.is_plausible() && header.synced >= hole && header.sequence <= highest;
-            says_synced && header.verify(&rest[at..], seed).is_ok()
-        })
-    })
+    for at in 1..rest.len() {
+        let Ok(header) = RecordHeader::read(&rest[at..]) else { continue };
+        let max_sequence = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
+        let is_candidate =
+            header.is_plausible() && header.synced >= hole && header.sequence <= max_sequence;
+        if is_candidate && header.verify(&rest[at..], seed).is_ok() {
+            return Some(at);
+        }
+    }
+    None
 }
