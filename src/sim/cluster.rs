@@ -331,8 +331,8 @@ impl Cluster {
 
     /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the
     /// node has no value, and `None` if the node is not running or is still writing the value.
-    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
-        self.world.peek(node, key)
+    pub fn peek(&self, name: &str, key: &[u8]) -> Option<Option<Value>> {
+        self.world.peek(name, key)
     }
 
     /// Checks every invariant against the current state. `kvsim guide testing` lists them.

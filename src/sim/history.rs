@@ -83,6 +83,7 @@ impl RecordedOp {
         action: Action,
         outcome: OpStatus,
     ) -> RecordedOp {
+        // The ticks of a history begin at 1.
         let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: Time(tick) });
         RecordedOp {
             client: 0,
@@ -121,18 +122,19 @@ impl Action {
         !matches!(self, Action::Read(_) | Action::Initial(_))
     }
 
-    /// Returns the value observed on success, if any. For an increment, 0 may also mean no value.
+    /// Returns the value observed on success, if any: `Some(None)` if the key had no value. For an
+    /// increment, 0 may also mean no value.
     fn found(&self) -> Option<Option<Value>> {
         match self {
             Action::Read(value) | Action::CompareAndSet { expected: value, .. } => {
                 Some(value.clone())
             }
-            Action::Increment { by, sum } => Some(number_value(sum.as_ref()?.checked_sub(*by)?)),
-            Action::Write(_) | Action::Initial(_) => None,
+            Action::Increment { by, sum: Some(sum) } => sum.checked_sub(*by).map(number_value),
+            Action::Increment { sum: None, .. } | Action::Write(_) | Action::Initial(_) => None,
         }
     }
 
-    /// Returns the value written, if known.
+    /// Returns the value written, if known: `Some(None)` for a delete.
     fn written(&self) -> Option<Option<Value>> {
         match self {
             Action::Read(_) => None,
@@ -157,11 +159,12 @@ struct NodeNames(BTreeSet<Label>);
 
 impl NodeNames {
     fn share(&mut self, name: &str) -> Label {
-        self.0.get(name).cloned().unwrap_or_else(|| {
-            let label = Label::from(name);
-            self.0.insert(label.clone());
-            label
-        })
+        if let Some(shared_name) = self.0.get(name) {
+            return shared_name.clone();
+        }
+        let shared_name = Label::from(name);
+        self.0.insert(shared_name.clone());
+        shared_name
     }
 }
 

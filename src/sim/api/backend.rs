@@ -146,7 +146,7 @@ pub trait Inspection {
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error>;
 
     /// Returns the keys that have a value on one node, in byte order.
-    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error>;
+    fn keys_on(&mut self, name: &str) -> Result<Vec<Vec<u8>>, Error>;
 
     /// Returns balance, cache and WAL statistics.
     fn stats_report(&mut self) -> Result<StatsReport, Error>;
@@ -204,16 +204,16 @@ pub trait Servers {
 /// Process, network, clock and disk faults.
 pub trait FaultInjection {
     /// Kills a node's process. [`AdminCommand::Restart`] starts it again.
-    fn kill_node(&mut self, node: &str) -> Result<(), Error>;
+    fn kill_node(&mut self, name: &str) -> Result<(), Error>;
 
     /// Cuts a node's power, which may lose writes that were not fsynced.
-    fn cut_power(&mut self, node: &str) -> Result<PowerLossReport, Error>;
+    fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error>;
 
     /// Turns a fault on. A fault without an effect, such as a skew of 0, turns that fault off.
     fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error>;
 
     /// Resumes a paused node.
-    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error>;
+    fn resume_node(&mut self, name: &str) -> Result<FaultReport, Error>;
 
     /// Ends all faults of a scope.
     fn heal_faults(&mut self, scope: HealScope) -> HealReport;

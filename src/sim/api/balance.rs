@@ -114,19 +114,20 @@ impl BalanceInput {
         }
         rows.push(self.modulo_row(&joiner));
 
-        let own_row = vnode_counts.iter().position(|vnodes| *vnodes == self.vnodes);
+        let cluster_row = vnode_counts.iter().position(|vnodes| *vnodes == self.vnodes);
         Ok(BalanceReport {
             ids: self.members.iter().map(|member| member.label.to_string()).collect(),
             replicas: self.replicas,
             primaries_only: self.is_fully_replicated(),
-            keys: (!self.keys.is_empty()).then_some(self.keys.len() as u64),
+            keys: if self.keys.is_empty() { None } else { Some(self.keys.len() as u64) },
             joiner: joiner.label.to_string(),
             rows,
-            main_row: own_row.unwrap_or(vnode_counts.len() - 1),
+            main_row: cluster_row.unwrap_or(vnode_counts.len() - 1),
             notes: Vec::new(),
         })
     }
 
+    /// Measures the ring on which a node of weight 1 has `vnodes` virtual nodes.
     fn ring_row(
         &self,
         vnodes: u16,
@@ -136,19 +137,19 @@ impl BalanceInput {
         let mut members: Vec<Member> =
             self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
         // As in `stats`, a fair share follows from the virtual nodes that a member really gets.
-        let fair = fair_shares_of_members(&members, self.counted_replicas().into());
-        let held = self.held_by_node(&members, self.counted_replicas());
+        let fair_shares = fair_shares_of_members(&members, self.counted_replicas().into());
+        let fractions = self.key_fractions(&members, self.counted_replicas());
         check_interrupt()?;
 
         // On a ring, the joiner is the new primary of every key that gets one.
         members.push(self.scaled(joiner, vnodes));
-        let keys_moved = self.held_by_node(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
+        let keys_moved = self.key_fractions(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
         check_interrupt()?;
-        Ok(self.row(Some(vnodes), &held, &fair, keys_moved))
+        Ok(self.row(Some(vnodes), &fractions, &fair_shares, keys_moved))
     }
 
     /// Returns the fraction of the keys that each node holds on the ring of `members`.
-    fn held_by_node(&self, members: &[Member], replicas: u8) -> BTreeMap<NodeId, f64> {
+    fn key_fractions(&self, members: &[Member], replicas: u8) -> BTreeMap<NodeId, f64> {
         let ring = Ring::from_members(members, replicas);
         if self.keys.is_empty() {
             return shares(&ring, replicas.into());
@@ -160,6 +161,7 @@ impl BalanceInput {
             .collect()
     }
 
+    /// Measures `hash mod N` placement.
     fn modulo_row(&self, joiner: &Member) -> BalanceRow {
         let mut before = self.members.clone();
         before.sort_by(|one, other| one.label.cmp(&other.label));
@@ -174,12 +176,12 @@ impl BalanceInput {
             self.keys.iter().map(Key::token).collect()
         };
 
-        let mut held = BTreeMap::new();
+        let mut copies = BTreeMap::new();
         let mut moved = 0_u64;
         for &token in &tokens {
             let owners = owners_by_modulo(&before, self.counted_replicas().into(), token);
             for node in owners.as_slice() {
-                *held.entry(*node).or_default() += 1.0;
+                *copies.entry(*node).or_default() += 1.0;
             }
             if owners_by_modulo(&before, 1, token) != owners_by_modulo(&after, 1, token) {
                 moved += 1;
@@ -187,20 +189,23 @@ impl BalanceInput {
         }
 
         // `hash mod N` treats all nodes alike.
-        let fair = vec![1.0 / self.members.len() as f64; self.members.len()];
-        self.row(None, &held, &fair, moved as f64 / tokens.len() as f64)
+        let fair_shares = vec![1.0 / self.members.len() as f64; self.members.len()];
+        self.row(None, &copies, &fair_shares, moved as f64 / tokens.len() as f64)
     }
 
     /// Summarizes the amounts that the nodes hold, which may be in any unit.
     fn row(
         &self,
         vnodes: Option<u16>,
-        held: &BTreeMap<NodeId, f64>,
+        amounts: &BTreeMap<NodeId, f64>,
         fair_shares: &[f64],
         keys_moved: f64,
     ) -> BalanceRow {
-        let total: f64 = held.values().sum();
-        let share_of = |member: &Member| held.get(&member.id).map_or(0.0, |amount| amount / total);
+        let total: f64 = amounts.values().sum();
+        let share_of = |member: &Member| match amounts.get(&member.id) {
+            Some(amount) => amount / total,
+            None => 0.0,
+        };
         let shares: Vec<f64> = self.members.iter().map(share_of).collect();
 
         let loads: Vec<f64> =
@@ -213,6 +218,7 @@ impl BalanceInput {
         usize::from(self.replicas) >= self.members.len()
     }
 
+    /// See [`BalanceReport::primaries_only`].
     fn counted_replicas(&self) -> u8 {
         if self.is_fully_replicated() { 1 } else { self.replicas }
     }

@@ -26,6 +26,7 @@ pub(super) fn fair_shares<Z: Ord>(nodes: &[(f64, Z)], replicas: usize) -> Vec<f6
         .map(|indices| indices.iter().map(|index| nodes[*index].0).collect())
         .collect();
 
+    // A node's share is its zone's share of all copies, times its own share within the zone.
     let mut shares = vec![0.0; nodes.len()];
     let zone_replicas = replicas_by_zone(&zones, replicas);
     for (zone, indices) in indices_by_zone.values().enumerate() {
@@ -40,27 +41,30 @@ pub(super) fn fair_shares<Z: Ord>(nodes: &[(f64, Z)], replicas: usize) -> Vec<f6
 /// Returns the mean number of a key's replicas in each zone, given the weights of its nodes.
 fn replicas_by_zone(zones: &[Vec<f64>], replicas: usize) -> Vec<f64> {
     let mut counts = vec![0.0; zones.len()];
-    let mut left = replicas;
-    for rank in 0..replicas {
-        // In each round, every zone that has a further node provides one replica.
-        let open: Vec<usize> = (0..zones.len()).filter(|zone| zones[*zone].len() > rank).collect();
-        if open.len() <= left {
-            left -= open.len();
-            for zone in open {
+    let mut replicas_left = replicas;
+
+    // In each round, every zone that has a further node provides one replica.
+    for round in 0..replicas {
+        let candidates: Vec<usize> =
+            (0..zones.len()).filter(|zone| zones[*zone].len() > round).collect();
+        if candidates.len() <= replicas_left {
+            replicas_left -= candidates.len();
+            for zone in candidates {
                 counts[zone] += 1.0;
             }
             continue;
         }
 
-        // In the last round, the zones compete with the nodes that are not replicas yet.
-        let unused = |zone: &usize| {
-            let weights = &zones[*zone];
-            weights.iter().sum::<f64>() * (1.0 - rank as f64 / weights.len() as f64)
-        };
-        if left > 0 {
-            let weights: Vec<f64> = open.iter().map(unused).collect();
-            for (zone, share) in open.iter().zip(divide(&weights, left as f64)) {
-                counts[*zone] += share * left as f64;
+        // In the last round there are more zones than replicas. Each zone competes with the
+        // expected total weight of its nodes that are not replicas yet.
+        if replicas_left > 0 {
+            let unused_weight = |zone: &usize| {
+                let weights = &zones[*zone];
+                weights.iter().sum::<f64>() * (1.0 - round as f64 / weights.len() as f64)
+            };
+            let weights: Vec<f64> = candidates.iter().map(unused_weight).collect();
+            for (zone, share) in candidates.iter().zip(divide(&weights, replicas_left as f64)) {
+                counts[*zone] += share * replicas_left as f64;
             }
         }
         break;
@@ -70,13 +74,13 @@ fn replicas_by_zone(zones: &[Vec<f64>], replicas: usize) -> Vec<f64> {
 
 /// Divides the copies of keys that have `replicas` each, and returns shares from 0 to 1.
 ///
-/// Shares are proportional to `weights`, but nobody holds two copies of a key. So no share exceeds
-/// `1 / replicas`, and the lighter ones divide the excess among themselves.
+/// Shares are proportional to `weights`, but no node holds two copies of a key. So no share
+/// exceeds `1 / replicas`, and the lighter nodes divide the excess among themselves.
 fn divide(weights: &[f64], replicas: f64) -> Vec<f64> {
     let mut heaviest_first = weights.to_vec();
     heaviest_first.sort_by(|one, other| other.total_cmp(one));
 
-    // Each one that holds every key leaves one replica fewer for the others.
+    // Each node that is heavy enough to hold every key leaves one replica fewer for the others.
     let mut replicas_left = replicas;
     let mut weight_left: f64 = weights.iter().sum();
     for weight in heaviest_first {

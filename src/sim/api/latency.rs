@@ -96,7 +96,7 @@ impl Latency {
             let ms = parse_ms(line, 0.0, MILLISECONDS)
                 .map_err(|(_, expected)| LatencyParseError { at, expected })?;
             // The cast drops a fraction of a microsecond.
-            times.push((ms * US) as u64);
+            times.push((ms * US_PER_MS) as u64);
         }
 
         if times.is_empty() {
@@ -127,21 +127,26 @@ impl Latency {
             Latency::Tailed { least, tail_us } => {
                 least.as_micros() as f64 + (exponential(rng) * tail_us).floor()
             }
-            Latency::Constant { ms } => ms * US,
-            Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US,
-            Latency::Exponential { rate } => exponential(rng) / rate * US,
+            Latency::Constant { ms } => ms * US_PER_MS,
+            Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US_PER_MS,
+            Latency::Exponential { rate } => exponential(rng) / rate * US_PER_MS,
             // Faster than `pow`.
-            Latency::Pareto { least, alpha } => least * libm::exp(exponential(rng) / alpha) * US,
+            Latency::Pareto { least, alpha } => {
+                least * libm::exp(exponential(rng) / alpha) * US_PER_MS
+            }
             Latency::Mix(parts) => {
-                let mut left = rng.unit() * 100.0;
+                let mut percent_left = rng.unit() * 100.0;
                 for (percent, part) in parts {
-                    left -= percent;
-                    if left < 0.0 {
+                    percent_left -= percent;
+                    if percent_left < 0.0 {
                         return part.sample_us(rng);
                     }
                 }
                 // The percentages may add up to a little less than 100.
-                parts.last().map_or(0.0, |(_, part)| part.sample_us(rng))
+                match parts.last() {
+                    Some((_, part)) => part.sample_us(rng),
+                    None => 0.0,
+                }
             }
             Latency::Measured { times, .. } => {
                 let index = rng.below(times.len() as u64) as usize;
@@ -160,8 +165,8 @@ impl fmt::Display for Latency {
                 write!(
                     f,
                     "{} ms plus an exponential tail of {} ms on average",
-                    least.as_micros() as f64 / US,
-                    tail_us / US
+                    least.as_micros() as f64 / US_PER_MS,
+                    tail_us / US_PER_MS
                 )
             }
             Latency::Constant { ms } => write!(f, "const:{ms}"),
@@ -239,11 +244,17 @@ fn split_pair<'a>(
 /// Parses a time of at least `min` milliseconds. Without a unit the number is in milliseconds.
 fn parse_ms<'a>(text: &'a str, min: f64, expected: &'static str) -> LatencyResult<'a, f64> {
     // "s" comes last, because the other two units end with it.
-    let mut units = [("us", 1.0), ("ms", US), ("s", US * US)].into_iter();
-    let with_unit = units.find_map(|(unit, us)| Some((text.strip_suffix(unit)?.trim_end(), us)));
-    let Some((number, us)) = with_unit else { return parse_number(text, min..=MAX_MS, expected) };
+    let (number, us_per_unit) = if let Some(number) = text.strip_suffix("us") {
+        (number, 1.0)
+    } else if let Some(number) = text.strip_suffix("ms") {
+        (number, US_PER_MS)
+    } else if let Some(number) = text.strip_suffix('s') {
+        (number, US_PER_MS * US_PER_MS)
+    } else {
+        return parse_number(text, min..=MAX_MS, expected);
+    };
 
-    let ms = parse_number(number, 0.0..=f64::MAX, expected)? * us / US;
+    let ms = parse_number(number.trim_end(), 0.0..=f64::MAX, expected)? * us_per_unit / US_PER_MS;
     if (min..=MAX_MS).contains(&ms) { Ok(ms) } else { Err((text, expected)) }
 }
 
@@ -270,8 +281,7 @@ pub(crate) fn exponential(rng: &mut Rng) -> f64 {
 /// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a
 /// run for ever.
 pub const MAX_LATENCY: Duration = Duration::from_secs(3_600);
-/// Microseconds in a millisecond.
-const US: f64 = 1_000.0;
+const US_PER_MS: f64 = 1_000.0;
 /// The longest time in a description, in milliseconds.
 const MAX_MS: f64 = 3_600_000.0;
 /// A smaller rate or exponent would give an hour nearly every time.

@@ -99,6 +99,7 @@ impl MoveTracker {
         replicas: u8,
         stored: &StoredKeys,
     ) -> MoveTracker {
+        // The nodes that join or leave are those that only the larger ring has.
         let (smaller, larger) =
             if before.len() > after.len() { (after, before) } else { (before, after) };
         let members: Vec<Member> =
@@ -108,24 +109,16 @@ impl MoveTracker {
         let keys = &stored.keys;
 
         let KeyMoves { moved_keys, minimum, modulo_moved, primaries } = old.moves_to(&new, keys);
-        // The report names all moved keys or none. One key more than the limit shows that there are
-        // too many.
-        let is_moved =
-            |key: &&Key| gained(old.ring.owners(key.token()), new.ring.owners(key.token())) > 0;
-        let named_keys = keys.iter().filter(is_moved).take(NAMED_KEYS + 1);
-        let mut named_keys: Vec<Vec<u8>> = named_keys.map(|key| key.bytes().to_vec()).collect();
-        named_keys.sort_unstable();
-        if named_keys.len() > NAMED_KEYS {
-            named_keys.clear();
-        }
+        let named_keys = old.few_moved_keys(&new, keys);
 
         let shares = larger.iter().zip(fair_shares_of_members(larger, replicas.into()));
         let fair_share =
             shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
 
         // With no more nodes than replicas, every node holds every key, whatever its weight.
-        let all_hold_all = larger.len() <= usize::from(replicas);
-        let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
+        let is_fully_replicated = larger.len() <= usize::from(replicas);
+        let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !is_fully_replicated;
+        let new_primaries = if placement_matters { Some(primaries.totals()) } else { None };
 
         let zone = match &members[..] {
             [joiner] if after.contains(joiner) && has_zones(after) => Some(joiner.zone.to_string()),
@@ -143,7 +136,7 @@ impl MoveTracker {
             copies: (keys.len() * old.replicas.max(new.replicas)) as u64,
             fair_share,
             modulo_moved,
-            new_primaries: placement_matters.then(|| primaries.totals()),
+            new_primaries,
             ..RingChangeReport::default()
         };
 
@@ -166,47 +159,57 @@ impl MoveTracker {
     /// Observes a request of the change that arrives at the node `to`.
     pub(crate) fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
-        // Entries arrive in token order, so most have the same owners as the previous one.
-        let mut necessary = None;
+
+        // Entries arrive in token order, so most have the same owners as the previous one. Copies
+        // in this range are known to be necessary, and need no lookup.
+        let mut necessary_range: Option<TokenRange> = None;
         for (key, entry) in entries.iter() {
             if entry.value.is_none() {
                 self.tombstones.insert((key.clone(), entry.version, to));
                 continue;
             }
-            let token = key.token();
             if entry.visible(now).is_none() {
                 if !self.tombstones.contains(&(key.clone(), entry.version, to)) {
                     self.expired.insert((key.clone(), to));
                 }
                 continue;
             }
-            if necessary.is_some_and(|range: TokenRange| range.contains(token)) {
+
+            let token = key.token();
+            if necessary_range.is_some_and(|range| range.contains(token)) {
                 continue;
             }
 
             let old = self.before.ring.owners(token);
             let new = self.after.ring.owners(token);
-            // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica
-            // of the key.
-            let causes_it = |member: &Member| {
-                member.id == to || (old.contains(member.id) && !new.contains(member.id))
-            };
-            if new.contains(to) && old.contains(to) {
+            if old.contains(to) && new.contains(to) {
                 self.caught_up.insert((key.clone(), to));
-            } else if !new.contains(to) || !self.members.iter().any(causes_it) {
-                self.between_others.insert((key.clone(), to));
-            } else {
+            } else if self.is_necessary(to, old, new) {
                 let last = self.before.ring.arc_end(token).min(self.after.ring.arc_end(token));
-                necessary = Some(TokenRange { first: token, last });
+                necessary_range = Some(TokenRange { first: token, last });
+            } else {
+                self.between_others.insert((key.clone(), to));
             }
         }
     }
 
-    /// Returns true if the transfers or the number of copies `held` after the change differ from
-    /// the prediction.
-    pub fn needs_recount(&self, pairs: &[PairReport], held: u64) -> bool {
+    /// Returns true if this change requires a copy to `receiver` of a key whose replicas change
+    /// from `old` to `new`: the receiver is the joiner, or a leaving node was a replica.
+    fn is_necessary(&self, receiver: NodeId, old: Replicas, new: Replicas) -> bool {
+        if !new.contains(receiver) {
+            return false;
+        }
+        self.members.iter().any(|member| {
+            let loses_key = old.contains(member.id) && !new.contains(member.id);
+            member.id == receiver || loses_key
+        })
+    }
+
+    /// Returns true if the transfers or the number of `copies` after the change differ from the
+    /// prediction.
+    pub fn needs_recount(&self, pairs: &[PairReport], copies: u64) -> bool {
         self.transferred(pairs) != self.expected.minimum
-            || held != (self.keys * self.after.replicas) as u64
+            || copies != (self.keys * self.after.replicas) as u64
     }
 
     /// Counts again with the keys that are `stored` after the change. `holds` tells whether a node
@@ -243,13 +246,13 @@ impl MoveTracker {
 
         report.notes.extend(lost_keys_note(&list(&report.nodes), lost));
 
-        let wanted = usize::from(topology.record().replicas);
+        let target = usize::from(topology.record().replicas);
         let members = &topology.record().members;
         let is_removal = members.iter().all(|member| !self.members.contains(member));
-        if is_removal && (1..wanted).contains(&members.len()) {
+        if is_removal && (1..target).contains(&members.len()) {
             let replicas = counted(members.len(), "replica", "replicas");
             report.notes.push(format!(
-                "each key has only {replicas} instead of {wanted}, because too few nodes are left"
+                "each key has only {replicas} instead of {target}, because too few nodes are left"
             ));
         }
 
@@ -316,18 +319,15 @@ fn total_copies(pairs: &[PairReport]) -> u64 {
     pairs.iter().map(|pair| pair.keys).sum()
 }
 
-/// Names the keys that a forced removal of `nodes` has lost, if there are any.
-pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
-    let names: Vec<_> = lost.iter().map(|key| key.bytes().escape_ascii().to_string()).collect();
-    let keys = match lost.len() {
-        0 => return None,
-        1 => "1 key".to_owned(),
-        count => format!("{count} keys"),
-    };
-    Some(format!(
-        "the newest version of {keys} ({}) was lost with {nodes}",
-        first_names(&names, NAMED_KEYS)
-    ))
+/// Names the keys that a forced removal of nodes has lost, if there are any.
+pub(crate) fn lost_keys_note(node_names: &str, lost: &[Key]) -> Option<String> {
+    if lost.is_empty() {
+        return None;
+    }
+    let keys: Vec<_> = lost.iter().map(|key| key.bytes().escape_ascii().to_string()).collect();
+    let count = counted(keys.len(), "key", "keys");
+    let first_keys = first_names(&keys, NAMED_KEYS);
+    Some(format!("the newest version of {count} ({first_keys}) was lost with {node_names}"))
 }
 
 /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and
@@ -362,11 +362,26 @@ impl MemberSet {
     /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N`
     /// placement.
     fn primaries(&self, after: &MemberSet, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
-        let pair = |old: Replicas, new: Replicas| {
-            Some((*old.as_slice().first()?, *new.as_slice().first()?))
-        };
-        let on_ring = pair(self.ring.owners(key.token()), after.ring.owners(key.token()))?;
-        Some([on_ring, pair(self.by_modulo(key), after.by_modulo(key))?])
+        let on_ring = primary_pair(self.ring.owners(key.token()), after.ring.owners(key.token()))?;
+        let by_modulo = primary_pair(self.by_modulo(key), after.by_modulo(key))?;
+        Some([on_ring, by_modulo])
+    }
+
+    /// Returns the keys that get a new replica, in byte order, or none if there are more than
+    /// [`NAMED_KEYS`].
+    fn few_moved_keys(&self, after: &MemberSet, keys: &[Key]) -> Vec<Vec<u8>> {
+        let mut moved_keys = Vec::new();
+        for key in keys {
+            if gained(self.ring.owners(key.token()), after.ring.owners(key.token())) == 0 {
+                continue;
+            }
+            if moved_keys.len() == NAMED_KEYS {
+                return Vec::new();
+            }
+            moved_keys.push(key.bytes().to_vec());
+        }
+        moved_keys.sort_unstable();
+        moved_keys
     }
 
     /// Counts the moves of `keys` from these members to those `after`.
@@ -375,30 +390,29 @@ impl MemberSet {
     /// remainders under `hash mod N`. So it suffices to group the keys and place one per group.
     fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
         let mut moves = KeyMoves::default();
-        let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas, keys| {
-            if let ([old, ..], [new, ..]) = (old.as_slice(), new.as_slice()) {
-                *pairs.entry((*old, *new)).or_default() += keys;
-            }
-        };
 
-        // Both positions are monotonic in the token, so their sum identifies the pair.
+        // A token's positions on both rings are monotonic, so their sum identifies the pair.
         let arc = |token| self.ring.position(token) + after.ring.position(token);
-        for (key, keys) in groups(keys, arc) {
+        for (key, group_size) in groups(keys, arc) {
             let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
             let copies = gained(old, new);
             if copies > 0 || old.len() != new.len() {
-                moves.moved_keys += keys;
+                moves.moved_keys += group_size;
             }
-            moves.minimum += copies * keys;
-            count(&mut moves.primaries.on_ring, old, new, keys);
+            moves.minimum += copies * group_size;
+            if let Some(pair) = primary_pair(old, new) {
+                *moves.primaries.on_ring.entry(pair).or_default() += group_size;
+            }
         }
 
         // Both remainders repeat after this many hashes.
         let period = (self.members.len().max(1) * after.members.len().max(1)) as u64;
-        for (key, keys) in groups(keys, |token| (token.0 % period) as usize) {
+        for (key, group_size) in groups(keys, |token| (token.0 % period) as usize) {
             let (old, new) = (self.by_modulo(key), after.by_modulo(key));
-            moves.modulo_moved += gained(old, new) * keys;
-            count(&mut moves.primaries.by_modulo, old, new, keys);
+            moves.modulo_moved += gained(old, new) * group_size;
+            if let Some(pair) = primary_pair(old, new) {
+                *moves.primaries.by_modulo.entry(pair).or_default() += group_size;
+            }
         }
         moves
     }
@@ -416,6 +430,11 @@ fn groups(keys: &[Key], group_of: impl Fn(Token) -> usize) -> impl Iterator<Item
         *size += 1;
     }
     groups.into_iter().flatten()
+}
+
+/// Returns the old and the new primary of a key, unless one of the rings is empty.
+fn primary_pair(old: Replicas, new: Replicas) -> Option<(NodeId, NodeId)> {
+    Some((*old.as_slice().first()?, *new.as_slice().first()?))
 }
 
 /// Returns the number of copies that a key needs when its owners change.
@@ -450,37 +469,23 @@ impl RingPlan {
         };
         let joins = matches!(change, Change::Add(_));
 
-        // The plan lists `all` nodes that are members before or after the change.
+        // The plan lists all nodes that are members before or after the change.
         let before = &topology.record().members;
-        let mut all: Vec<&Member> = before.iter().collect();
+        let mut all_members: Vec<&Member> = before.iter().collect();
         let mut after: Vec<Member> = before.to_vec();
         if joins {
-            all.extend(&tracker.members);
+            all_members.extend(&tracker.members);
             after.extend_from_slice(&tracker.members);
         } else {
             after.retain(|member| !tracker.members.contains(member));
         }
         let ring = Ring::from_members(&after, topology.record().replicas);
 
-        // Add up the copies that each donor would send to each receiver.
-        let mut moved = TransferStats::default();
-        for key in &stored.keys {
-            let old = topology.replicas(key.token());
-            let new = ring.owners(key.token());
-            for (donor, receiver) in transfers(old, new, is_up) {
-                let pair = moved.pairs.entry((donor, receiver)).or_default();
-                pair.keys += 1;
-                if let Some(value) = value_of(donor, key)? {
-                    pair.bytes += (key.bytes().len() + value.len()) as u64;
-                }
-            }
-        }
-
         // A joiner has no share before the change, and a leaving node has none after it.
         let shares_before = primary_shares(topology.ring());
         let shares_after = primary_shares(&ring);
         let mut members = Vec::new();
-        for member in &all {
+        for member in &all_members {
             let status = if !before.contains(member) {
                 PlannedStatus::Joining
             } else if !after.contains(member) {
@@ -496,32 +501,34 @@ impl RingPlan {
         }
         members.sort_by(|one, other| one.id.cmp(&other.id));
 
-        let label = |id: NodeId| {
-            let member = all.iter().find(|member| member.id == id);
-            member.map_or_else(String::new, |member| member.label.to_string())
+        // Predict the transfers.
+        let moved = planned_transfers(topology, &ring, &stored.keys, is_up, value_of)?;
+        let name_of = |id: NodeId| match all_members.iter().find(|member| member.id == id) {
+            Some(member) => member.label.to_string(),
+            None => String::new(),
         };
-        let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
-            let held = members.iter().map(|member| {
-                // A joiner is not up yet, but will be.
-                let is_counted = is_up(member.id) || !before.contains(member);
-                let copies = is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0));
-                NodeLoad { tokens: member.vnodes, zone: Some(&member.zone), copies }
-            });
-            balance(held, topology.record().replicas.into())
-        };
+        let mut report = tracker.with_transfers(PairReport::all(&moved, name_of), topology.epoch());
 
-        let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
         // The range of an empty ring has no owners, and no keys.
         let are_all_down = |owners: &Replicas| {
             !owners.is_empty() && !owners.as_slice().iter().any(|node| is_up(*node))
         };
         if topology.ring().ranges().any(|(_, owners)| are_all_down(owners)) {
             let loss = if joins { "" } else { "; a key is lost if all its replicas are removed" };
-            report
-                .notes
-                .push(format!("these numbers leave out keys whose replicas are all down{loss}"));
+            let note = format!("these numbers leave out keys whose replicas are all down{loss}");
+            report.notes.push(note);
         }
 
+        let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
+            let loads = members.iter().map(|member| NodeLoad {
+                tokens: member.vnodes,
+                zone: Some(&member.zone),
+                copies: copies.get(&member.id).copied().unwrap_or(0),
+                // A joiner is not up yet, but will be.
+                is_up: is_up(member.id) || !before.contains(member),
+            });
+            balance(loads, topology.record().replicas.into())
+        };
         Ok(RingPlan {
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
@@ -547,18 +554,42 @@ impl RingPlan {
         self.busiest(|pair| &pair.to)
     }
 
-    fn busiest(&self, node: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
+    fn busiest(&self, side: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
         let mut traffic: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for pair in &self.change.pairs {
-            let (bytes, keys) = traffic.entry(node(pair)).or_default();
+            let (bytes, keys) = traffic.entry(side(pair)).or_default();
             *bytes += pair.bytes;
             *keys += pair.keys;
         }
 
         // `max_by_key` returns the last of equal elements.
-        let (id, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
-        Some(PlannedTraffic { id: id.to_owned(), keys, bytes })
+        let (name, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
+        Some(PlannedTraffic { id: name.to_owned(), keys, bytes })
     }
+}
+
+/// Adds up the copies that each donor would send to each receiver, if `new_ring` replaced the ring
+/// of `topology`.
+fn planned_transfers(
+    topology: &Topology,
+    new_ring: &Ring,
+    keys: &[Key],
+    is_up: &dyn Fn(NodeId) -> bool,
+    value_of: ValueOf<'_>,
+) -> Result<TransferStats, Error> {
+    let mut stats = TransferStats::default();
+    for key in keys {
+        let old = topology.replicas(key.token());
+        let new = new_ring.owners(key.token());
+        for (donor, receiver) in transfers(old, new, is_up) {
+            let pair = stats.pairs.entry((donor, receiver)).or_default();
+            pair.keys += 1;
+            if let Some(value) = value_of(donor, key)? {
+                pair.bytes += (key.bytes().len() + value.len()) as u64;
+            }
+        }
+    }
+    Ok(stats)
 }
 
 /// Returns the donor and the receiver of each new copy of a key.
@@ -572,13 +603,12 @@ fn transfers(
 ) -> Vec<(NodeId, NodeId)> {
     let losers = old.without(new);
     let gainers = new.without(old);
-    let up = |node: &&NodeId| is_up(**node);
 
     let mut transfers = Vec::new();
     for (nth, &gainer) in gainers.as_slice().iter().enumerate() {
         let donor = match losers.as_slice().get(nth) {
             Some(replaced) if is_up(*replaced) => Some(replaced),
-            _ => old.as_slice().iter().filter(up).min(),
+            _ => old.as_slice().iter().filter(|node| is_up(**node)).min(),
         };
         if let Some(&donor) = donor {
             transfers.push((donor, gainer));
@@ -589,12 +619,15 @@ fn transfers(
 
 impl PairReport {
     /// Lists the data that each donor sent to each receiver, with the nodes' labels.
-    pub(crate) fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
+    pub(crate) fn all(
+        moved: &TransferStats,
+        name_of: impl Fn(NodeId) -> String,
+    ) -> Vec<PairReport> {
         let mut reports = Vec::new();
         for (&(from, to), pair) in &moved.pairs {
             reports.push(PairReport {
-                from: label(from),
-                to: label(to),
+                from: name_of(from),
+                to: name_of(to),
                 keys: pair.keys,
                 bytes: pair.bytes,
             });
@@ -607,12 +640,12 @@ impl RepairReport {
     /// Reports a completed repair, with the nodes' labels.
     pub(crate) fn new(
         moved: &TransferStats,
-        label: impl Fn(NodeId) -> String,
+        name_of: impl Fn(NodeId) -> String,
         took: Duration,
     ) -> RepairReport {
         let pairs =
-            PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
-        let left_out = moved.left_out.iter().copied().map(label).collect();
+            PairReport::all(moved, &name_of).into_iter().filter(|pair| pair.keys > 0).collect();
+        let left_out = moved.left_out.iter().copied().map(name_of).collect();
         RepairReport { pairs, left_out, compared: moved.compared, took: took.into() }
     }
 }

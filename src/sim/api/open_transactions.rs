@@ -1,4 +1,7 @@
 //! A session's open transactions and indeterminate commits.
+//!
+//! A transaction is *spoiled* once one of its steps has failed. It then can only be aborted, so
+//! that a script never commits a part of what it meant to.
 
 use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
 
@@ -30,7 +33,7 @@ pub struct OpenTransaction {
     /// The first step that has failed. After one, the transaction can only be aborted.
     pub failed_step: Option<FailedStep>,
     /// True for a placeholder created by a failed `begin`.
-    is_stand_in: bool,
+    is_placeholder: bool,
 }
 
 /// A commit that outlives its command.
@@ -81,7 +84,8 @@ impl OpenTransactions {
 
     /// Returns the step that has spoiled the current transaction, if one has.
     pub fn failed_step(&self) -> Option<&FailedStep> {
-        self.open[self.position(self.current()?)?].failed_step.as_ref()
+        let position = self.current_position()?;
+        self.open[position].failed_step.as_ref()
     }
 
     /// Returns a number that grows whenever a transaction begins, changes, ends or becomes the
@@ -101,14 +105,14 @@ impl OpenTransactions {
         // From now on `commit NAME` means the new one.
         self.take_indeterminate(&name);
         // A successful `begin` replaces the placeholders of failed ones.
-        self.open.retain(|open| !open.is_stand_in);
+        self.open.retain(|open| !open.is_placeholder);
 
         let draft = TransactionDraft::default();
         self.open.push(OpenTransaction {
             name: name.clone(),
             draft,
             failed_step: None,
-            is_stand_in: false,
+            is_placeholder: false,
         });
         self.changes += 1;
         self.current = Some(name.clone());
@@ -117,22 +121,25 @@ impl OpenTransactions {
 
     /// Sets or clears the current transaction. Returns `false` if `name` is not open.
     pub fn switch(&mut self, name: Option<&str>) -> bool {
-        let is_open = name.is_none_or(|name| self.position(name).is_some());
-        if is_open {
-            self.current = name.map(str::to_owned);
-            self.changes += 1;
+        if let Some(name) = name
+            && self.position(name).is_none()
+        {
+            return false;
         }
-        is_open
+        self.current = name.map(str::to_owned);
+        self.changes += 1;
+        true
     }
 
     /// Returns the reads and writes of the current transaction.
     pub fn draft(&self) -> Option<&TransactionDraft> {
-        Some(&self.open[self.position(self.current()?)?].draft)
+        let position = self.current_position()?;
+        Some(&self.open[position].draft)
     }
 
     /// Mutable version of [`OpenTransactions::draft`].
     pub fn draft_mut(&mut self) -> Option<&mut TransactionDraft> {
-        let position = self.position(self.current()?)?;
+        let position = self.current_position()?;
         self.changes += 1;
         Some(&mut self.open[position].draft)
     }
@@ -142,13 +149,19 @@ impl OpenTransactions {
     pub fn spoil(&mut self, which: Spoils, step: &FailedStep) {
         match which {
             Spoils::Current => {}
-            Spoils::New => _ = self.begin(None),
+            Spoils::New => {
+                self.begin(None);
+            }
             Spoils::All => self.current = self.open.last().map(|open| open.name.clone()),
         }
+
         for open in &mut self.open {
-            if which == Spoils::All || Some(&open.name) == self.current.as_ref() {
+            let is_current = self.current.as_ref() == Some(&open.name);
+            if is_current || which == Spoils::All {
                 open.failed_step.get_or_insert_with(|| step.clone());
-                open.is_stand_in |= which == Spoils::New;
+                if which == Spoils::New {
+                    open.is_placeholder = true;
+                }
             }
         }
         self.changes += 1;
@@ -189,9 +202,13 @@ impl OpenTransactions {
 
     /// Removes the indeterminate commit of this name, and returns it.
     pub fn take_indeterminate(&mut self, name: &str) -> Option<Transaction> {
-        let position = self.indeterminate.iter().position(|(kept, _)| kept == name)?;
+        let position = self.indeterminate.iter().position(|(other, _)| other == name)?;
         self.changes += 1;
         Some(self.indeterminate.remove(position).1)
+    }
+
+    fn current_position(&self) -> Option<usize> {
+        self.position(self.current()?)
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -203,9 +220,9 @@ impl OpenTransactions {
         loop {
             self.unnamed += 1;
             let name = format!("t{}", self.unnamed);
-            let is_kept = self.is_in_flight(&name)
-                || self.indeterminate.iter().any(|(kept, _)| *kept == name);
-            if self.position(&name).is_none() && !is_kept {
+            let is_reserved = self.is_in_flight(&name)
+                || self.indeterminate.iter().any(|(other, _)| *other == name);
+            if self.position(&name).is_none() && !is_reserved {
                 return name;
             }
         }

@@ -16,7 +16,6 @@ pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember};
 pub(crate) use self::placement::{SampleChange, content_id};
 use kvsim_core::node::Node;
 use kvsim_core::protocol::membership::MemberState;
-use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::{Key, NodeId, Time, Value, Version, escape};
 
@@ -299,15 +298,14 @@ impl RecordedEvent {
     /// Returns the ring of a topology.
     pub fn ring(topology: &Topology) -> RecordedEvent {
         let record = topology.record();
-        let everyone = topology.nodes();
-        let listed = |members: &[Member]| RingMember::all(members, &everyone);
-        let members = listed(&record.members);
+        let all_members = topology.nodes();
+        let members = RingMember::all(&record.members, &all_members);
         RecordedEvent::Ring {
             id: content_id(&(&members, record.replicas)),
             epoch: record.epoch.0,
             replicas: record.replicas,
             members,
-            next: record.change.as_ref().map(|(_, members)| listed(members)),
+            next: record.change.as_ref().map(|(_, members)| RingMember::all(members, &all_members)),
             stage: topology.stage().map(Stage::name),
         }
     }
@@ -491,10 +489,9 @@ impl fmt::Display for ShortKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_short(f, self.0.bytes())?;
         if self.0.bytes().len() > MAX_TEXT {
-            write!(f, "{:08x}..", self.0.token().0 >> 32)
-        } else {
-            Ok(())
+            write!(f, "{:08x}..", self.0.token().0 >> 32)?;
         }
+        Ok(())
     }
 }
 
@@ -506,11 +503,11 @@ impl ShortValue {
     /// Keeps the beginning of `value`.
     pub(crate) fn text(value: &Value) -> AsText<ShortValue> {
         // One byte more than is shown lets `write_short` see that the value goes on.
-        let kept = match value.get(..=MAX_TEXT) {
+        let prefix = match value.get(..=MAX_TEXT) {
             Some(prefix) => Value::from(prefix),
             None => value.clone(),
         };
-        AsText(ShortValue(kept))
+        AsText(ShortValue(prefix))
     }
 }
 
@@ -520,15 +517,16 @@ impl fmt::Display for ShortValue {
     }
 }
 
+/// Writes up to [`MAX_TEXT`] bytes, escaped, and `..` if there are more.
 fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
     // The cut must not split a UTF-8 character. One has up to three continuation bytes, each of the
     // form 10xxxxxx.
     let is_inside_char = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
     let end = (MAX_TEXT - 3..=MAX_TEXT).rev().find(|at| !is_inside_char(at)).unwrap_or(MAX_TEXT);
+    let prefix = &bytes[..end.min(bytes.len())];
 
     // Backslashes are doubled, so that they cannot be taken for the start of an escape.
-    let parts = bytes.get(..end).unwrap_or(bytes).split(|byte| *byte == b'\\');
-    let parts: Vec<_> = parts.map(escape::escaped).collect();
+    let parts: Vec<_> = prefix.split(|byte| *byte == b'\\').map(escape::escaped).collect();
     f.write_str(&parts.join("\\\\"))?;
     f.write_str(if bytes.len() > MAX_TEXT { ".." } else { "" })
 }
@@ -550,18 +548,18 @@ pub(crate) fn network_event(faults: &[Fault]) -> RecordedEvent {
 }
 
 /// Returns the event that counts a node's keys, log bytes and hints.
-pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEvent {
+pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> Label) -> RecordedEvent {
     let stats = node.replica().store().stats();
 
     let mut hints: BTreeMap<NodeId, u64> = BTreeMap::new();
     for (target, _) in node.hints().iter() {
         *hints.entry(target).or_default() += 1;
     }
-    let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
+    let hints = Some(hints.into_iter().map(|(target, count)| (name_of(target), count)).collect());
 
     let expiring = if stats.expiring > 0 { Some(stats.expiring) } else { None };
     RecordedEvent::Figures {
-        node: label(node.id()),
+        node: name_of(node.id()),
         keys: stats.keys,
         expiring,
         log_bytes: stats.log_bytes,
@@ -570,12 +568,13 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
 }
 
 /// Returns a node's view of the others. `now` is its monotonic time.
-pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
+pub fn view_of(node: &Node, now: Time, name_of: impl Fn(NodeId) -> Label) -> NodeView {
     let agent = node.agent();
-    let members_in =
-        |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
-    let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
-    let suspects = labels(MemberState::Suspect);
-    let dead = labels(MemberState::Down);
-    NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
+    let names_in = |state: MemberState| {
+        let members = agent.membership().states(now).filter(|(.., other)| *other == state);
+        members.map(|(id, ..)| name_of(id)).collect()
+    };
+    let suspects = names_in(MemberState::Suspect);
+    let dead = names_in(MemberState::Down);
+    NodeView { leader: agent.leader().map(&name_of), term: agent.election().term(), suspects, dead }
 }

@@ -93,21 +93,7 @@ impl WriteReport {
     /// Returns the report of a write that names no replicas.
     #[doc(hidden)]
     pub fn new(key: &Key, version: Version) -> WriteReport {
-        WriteReport {
-            key: key.bytes().to_vec(),
-            replicas: Vec::new(),
-            acks: Vec::new(),
-            late: Vec::new(),
-            unreachable: Vec::new(),
-            needed: 0,
-            version,
-            value: None,
-            newer: None,
-            retried_for_skew: false,
-            existed: false,
-            hinted: Vec::new(),
-            took: std::time::Duration::ZERO,
-        }
+        WriteReport { key: key.bytes().to_vec(), version, ..WriteReport::default() }
     }
 
     /// Merges an update's `effect` into the report of its write.
@@ -125,12 +111,10 @@ impl WriteReport {
 
     /// Returns the nodes that are known to have stored the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
-        let replicas = self
-            .replicas
-            .iter()
-            .filter(|node| self.acks.contains(node) || self.late.contains(node));
+        let has_stored = |name: &&Arc<str>| self.acks.contains(name) || self.late.contains(name);
+        let replicas = self.replicas.iter().filter(has_stored);
         // During a ring change, a new owner may acknowledge too.
-        let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
+        let others = self.acks.iter().filter(|name| !self.replicas.contains(name));
         replicas.chain(others).map(Arc::as_ref).collect()
     }
 }
@@ -493,12 +477,16 @@ impl RingReport {
     /// Returns the index of the token that owns a key: the first at or after its hash, wrapping
     /// around.
     pub fn owner_index(&self, key: &Key) -> usize {
-        self.tokens.partition_point(|token| token.token < key.token().0) % self.tokens.len().max(1)
+        let index = self.tokens.partition_point(|token| token.token < key.token().0);
+        if index == self.tokens.len() { 0 } else { index }
     }
 
     /// Returns the replicas of a key, in preference order.
     pub fn replicas(&self, key: &Key) -> &[String] {
-        self.tokens.get(self.owner_index(key)).map_or(&[], |token| &token.replicas)
+        match self.tokens.get(self.owner_index(key)) {
+            Some(token) => &token.replicas,
+            None => &[],
+        }
     }
 }
 

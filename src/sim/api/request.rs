@@ -41,12 +41,13 @@ impl KeyRequest {
 
     /// Returns the total size of its keys and written values, in bytes.
     pub fn size(&self) -> usize {
-        let KeyAction::Transaction(transaction) = &self.action else {
-            return self.key.bytes().len() + self.action.value().map_or(0, |value| value.len());
-        };
-        let values =
-            transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
-        transaction.keys().into_iter().map(|key| key.bytes().len()).chain(values).sum()
+        if let KeyAction::Transaction(transaction) = &self.action {
+            let key_bytes: usize = transaction.keys().iter().map(|key| key.bytes().len()).sum();
+            let values = transaction.writes.values().filter_map(|write| write.value.as_ref());
+            let value_bytes: usize = values.map(|value| value.len()).sum();
+            return key_bytes + value_bytes;
+        }
+        self.key.bytes().len() + self.action.value().map_or(0, |value| value.len())
     }
 }
 
@@ -81,13 +82,14 @@ impl KeyAction {
     /// # Errors
     /// E131.
     pub fn check_limits(&self, max_value: usize) -> Result<(), Error> {
-        match (self, self.value()) {
-            (KeyAction::Transaction(transaction), _) => Ok(transaction.check_limits(max_value)?),
-            (_, Some(value)) if value.len() > max_value => {
-                Err(LimitError::Value { len: value.len(), max: max_value }.into())
-            }
-            _ => Ok(()),
+        if let KeyAction::Transaction(transaction) = self {
+            transaction.check_limits(max_value)?;
+        } else if let Some(value) = self.value()
+            && value.len() > max_value
+        {
+            return Err(LimitError::Value { len: value.len(), max: max_value }.into());
         }
+        Ok(())
     }
 
     /// Returns the value that the client wants stored under the request's key.

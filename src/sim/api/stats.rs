@@ -95,7 +95,9 @@ impl OpStats {
     pub(crate) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
         let mut sum = OpStats::default();
         for part in parts {
-            sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
+            for (total, count) in sum.counts.iter_mut().zip(part.counts) {
+                *total += count;
+            }
             if let Some(latencies) = &part.latencies {
                 // This cannot fail: the histogram grows to fit the other one.
                 let _ = sum.latencies.get_or_insert_with(histogram).add(latencies);
@@ -104,7 +106,7 @@ impl OpStats {
         sum
     }
 
-    /// Returns the counts and the latency quantiles, labelled as `kind`.
+    /// Returns the counts and the latency quantiles, as those of `kind`.
     pub fn report(&self, kind: OperationKind) -> OperationMetrics {
         let [ok, failed, indeterminate] = self.counts;
         let micros = match &self.latencies {

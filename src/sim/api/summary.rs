@@ -33,56 +33,42 @@ impl StatsReport {
         ring: &Ring,
         operations: OperationCounts,
     ) -> StatsReport {
-        let all = stored.keys.len() as u64;
+        let key_count = stored.keys.len() as u64;
         let primaries_by_node = copies_by_node(&stored.keys, ring, 1);
 
         let mut down_ids = Vec::new();
-        let mut counted = Vec::new();
+        let mut reports = Vec::new();
         for (id, node) in nodes {
             if node.state == NodeState::Down {
                 down_ids.push(id);
             }
             let keys = stored.copies.get(&id).copied().unwrap_or(0);
             let primaries = primaries_by_node.get(&id).copied().unwrap_or(0);
-            let share = primaries as f64 / all.max(1) as f64;
-            counted.push(NodeReport { keys, primaries, share, ..node });
+            let share = primaries as f64 / key_count.max(1) as f64;
+            reports.push(NodeReport { keys, primaries, share, ..node });
         }
-        let mut nodes = counted;
+        let mut nodes = reports;
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
 
         // A node without tokens has no share, so it is left out.
         let members = nodes.iter().filter(|node| node.tokens > 0);
-        let held = members.map(|node| NodeLoad {
+        let loads = members.map(|node| NodeLoad {
             tokens: node.tokens,
             zone: node.zone.as_ref(),
-            copies: (node.state != NodeState::Down).then_some(node.keys),
+            copies: node.keys,
+            is_up: node.state != NodeState::Down,
         });
+        // All ranges have the same number of replicas.
         let replicas = ring.ranges().next().map_or(1, |(_, owners)| owners.len());
-        let (cv, max_over_mean) = balance(held, replicas);
+        let (cv, max_over_mean) = balance(loads, replicas);
 
-        let down: Vec<String> = nodes
-            .iter()
-            .filter(|node| node.state == NodeState::Down)
-            .map(|node| node.id.clone())
-            .collect();
         let is_down = |id: &NodeId| down_ids.contains(id);
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
-
-        let uncounted = if is_partial {
-            "copies are not counted, nor are keys whose replicas are all down"
-        } else {
-            "copies are not counted"
-        };
-        let mut notes =
-            down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
-        if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
-            let until = "none is purged until every node is up or removed";
-            notes.push(format!("tombstones are waiting for {}, because {until}", list(&down)));
-        }
+        let notes = stats_notes(&nodes, is_partial);
 
         let copies = nodes.iter().map(|node| node.keys).sum();
         StatsReport {
-            keys: all,
+            keys: key_count,
             is_partial,
             copies,
             nodes,
@@ -95,13 +81,37 @@ impl StatsReport {
     }
 }
 
+/// Explains how the nodes that are down affect the numbers of a [`StatsReport`].
+fn stats_notes(nodes: &[NodeReport], is_partial: bool) -> Vec<String> {
+    let down_nodes = nodes.iter().filter(|node| node.state == NodeState::Down);
+    let down_names: Vec<String> = down_nodes.map(|node| node.id.clone()).collect();
+
+    let effect = if is_partial {
+        "copies are not counted, nor are keys whose replicas are all down"
+    } else {
+        "copies are not counted"
+    };
+    let mut notes = down_note(&down_names, &format!("its {effect}"), &format!("their {effect}"));
+
+    if !down_names.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
+        let reason = "none is purged until every node is up or removed";
+        notes.push(format!("tombstones are waiting for {}, because {reason}", list(&down_names)));
+    }
+    notes
+}
+
 impl NodeReport {
     /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::new`]
     /// counts its keys.
-    pub fn new(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+    pub fn new(
+        name: String,
+        state: NodeState,
+        tokens: u16,
+        replica: Option<&Replica>,
+    ) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         NodeReport {
-            id,
+            id: name,
             state,
             tokens,
             cache_hits: stats.hits,
@@ -116,7 +126,7 @@ impl NodeReport {
 impl ReplicaCopy {
     /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica
     /// cannot be read.
-    pub(crate) fn new(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+    pub(crate) fn new(name: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
         let state = match &found {
             None => CopyState::Unknown,
             Some(None) => CopyState::Missing,
@@ -128,7 +138,7 @@ impl ReplicaCopy {
         let entry = found.flatten();
         let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
         let intent = entry.as_ref().and_then(Entry::intent).map(|intent| intent.value.clone());
-        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version), intent }
+        ReplicaCopy { node: name, state, value, version: entry.map(|entry| entry.version), intent }
     }
 }
 
@@ -152,7 +162,7 @@ impl RingReport {
         let owners = members.iter().map(|member| {
             let primary = as_primary.get(&member.id).copied().unwrap_or_default();
             let effective = as_replica.get(&member.id).copied().unwrap_or_default();
-            let zone = has_zones.then(|| member.zone.clone());
+            let zone = if has_zones { Some(member.zone.clone()) } else { None };
             OwnerReport {
                 id: member.label.to_string(),
                 zone,
@@ -211,14 +221,14 @@ impl Placement {
 pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     match down {
         [] => Vec::new(),
-        [node] => vec![format!("{node} is down, so {one}")],
-        nodes => vec![format!("{} are down, so {several}", list(nodes))],
+        [name] => vec![format!("{name} is down, so {one}")],
+        names => vec![format!("{} are down, so {several}", list(names))],
     }
 }
 
 /// Returns a note if the node runs, but refuses requests.
 pub fn outage_note(label: &str, state: NodeState) -> Option<String> {
-    state.is_outage().then(|| format!("{label} is running, but {state}"))
+    if state.is_outage() { Some(format!("{label} is running, but {state}")) } else { None }
 }
 
 /// Returns the share of the hash space for which each node is the primary, from 0 to 1.
@@ -252,12 +262,12 @@ pub fn copies_by_node(keys: &[Key], ring: &Ring, replica_count: usize) -> BTreeM
     counts
 }
 
-/// A member's claim to a fair share, and the copies that it holds.
+/// A member's weight and zone, which decide its fair share, and the copies that it holds.
 pub(super) struct NodeLoad<'a> {
     pub tokens: u16,
     pub zone: Option<&'a Zone>,
-    /// `None` for a node that is down.
-    pub copies: Option<u64>,
+    pub copies: u64,
+    pub is_up: bool,
 }
 
 /// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its
@@ -267,18 +277,24 @@ pub(super) fn balance<'a>(
     replicas: usize,
 ) -> (f64, f64) {
     // Nodes that are down still claim their share, so they are dropped only after it is known.
-    let (claims, copies): (Vec<_>, Vec<_>) =
-        members.map(|node| ((f64::from(node.tokens), node.zone), node.copies)).unzip();
-    let nodes = copies.into_iter().zip(fair_shares(&claims, replicas));
-    let (copies, shares): (Vec<f64>, Vec<f64>) =
-        nodes.filter_map(|(copies, share)| Some((copies? as f64, share))).unzip();
-    let counted: f64 = copies.iter().sum();
-    if counted <= 0.0 {
+    let members: Vec<NodeLoad> = members.collect();
+    let claims: Vec<_> = members.iter().map(|node| (f64::from(node.tokens), node.zone)).collect();
+    let mut copies = Vec::new();
+    let mut shares = Vec::new();
+    for (node, share) in members.iter().zip(fair_shares(&claims, replicas)) {
+        if node.is_up {
+            copies.push(node.copies as f64);
+            shares.push(share);
+        }
+    }
+
+    let counted_copies: f64 = copies.iter().sum();
+    if counted_copies <= 0.0 {
         return (0.0, 0.0);
     }
 
-    // The shares add up to less than 1 while a node is down.
-    let total = counted / shares.iter().sum::<f64>();
+    // The shares add up to less than 1 while a node is down, so its copies are estimated.
+    let total = counted_copies / shares.iter().sum::<f64>();
     let loads: Vec<f64> =
         copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();
     spread_and_maximum(&loads)

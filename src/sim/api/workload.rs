@@ -198,15 +198,15 @@ impl Workload {
     /// Draws a request that has `arrived` at this time.
     pub fn begin(&mut self, arrived: Duration, rng: &mut Rng) -> WorkloadRequest {
         self.timeline.on_arrival(arrived);
-        let existing = self.keys.existing(rng);
+        let drawn_key = self.keys.existing(rng);
         let is_write = rng.unit() >= self.options.reads;
         let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
         let key = if is_insert {
             self.keys.next_new()
         } else if is_write {
-            self.keys.writable(existing, rng)
+            self.keys.writable(drawn_key, rng)
         } else {
-            existing
+            drawn_key
         };
 
         let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
@@ -232,16 +232,16 @@ impl Workload {
         }
 
         self.writes_begun += 1;
-        let unique = format!("{}.{}", self.started.0, self.writes_begun);
+        let write_id = format!("{}.{}", self.started.0, self.writes_begun);
         match request.probe {
             Some(Probe::Counter(nth)) => {
                 (format!("{KEY_PREFIX}counter:{nth}"), KeyAction::Change(KeyChange::Increment(1)))
             }
             // These keys accumulate, so keep their values short.
             Some(Probe::NewKey) => {
-                (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into()))
+                (format!("{KEY_PREFIX}once:{write_id}"), KeyAction::Put(write_id.as_bytes().into()))
             }
-            None => (key, KeyAction::Put(padded(unique, self.options.value_size))),
+            None => (key, KeyAction::Put(padded(write_id, self.options.value_size))),
         }
     }
 
@@ -260,16 +260,7 @@ impl Workload {
                 return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
             }
             Ok(report) => {
-                if matches!(report, OpReport::Read(read) if read.value.is_none()) {
-                    self.empty_reads += 1;
-                }
-                if let Some(earned) = self.options.retry_budget {
-                    self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + earned);
-                }
-                if request.is_write {
-                    self.keys.on_written(request.key);
-                }
-                self.end(&request, OpStatus::Ok, now);
+                self.on_success(&request, report, now);
                 return None;
             }
             Err(error) => error,
@@ -290,6 +281,19 @@ impl Workload {
         self.errors.add(error);
         self.end(&request, status, now);
         None
+    }
+
+    fn on_success(&mut self, request: &WorkloadRequest, report: &OpReport, now: Duration) {
+        if matches!(report, OpReport::Read(read) if read.value.is_none()) {
+            self.empty_reads += 1;
+        }
+        if let Some(earned_tokens) = self.options.retry_budget {
+            self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + earned_tokens);
+        }
+        if request.is_write {
+            self.keys.on_written(request.key);
+        }
+        self.end(request, OpStatus::Ok, now);
     }
 
     /// Fails a request that could not be sent in time.
@@ -320,8 +324,8 @@ impl Workload {
             _ if request.is_write => &mut self.writes,
             _ => &mut self.reads,
         };
-        stats.ended(status, has_latency.then_some(took));
-        self.timeline.on_end((status == OpStatus::Ok).then_some(took));
+        stats.ended(status, if has_latency { Some(took) } else { None });
+        self.timeline.on_end(status, took);
     }
 
     /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the
@@ -344,21 +348,27 @@ impl Workload {
         let threshold = (overall.p50 * STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
 
-        let is_closed = matches!(self.options.load, Load::Clients(_));
+        let is_closed_loop = matches!(self.options.load, Load::Clients(_));
+        let stall = if is_closed_loop && requests > 0 {
+            Some(Stall { requests, threshold, waited })
+        } else {
+            None
+        };
+
         // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends
         // with its arrivals.
-        let (total, late_successes) = if is_closed {
+        let (total, late_successes) = if is_closed_loop {
             (LoadInterval { to: took, ..self.timeline.total() }, 0)
         } else {
             (self.timeline.total(), self.timeline.late_successes())
         };
 
-        let kind = if self.options.ycsb == Some(Ycsb::F) {
+        let write_kind = if self.options.ycsb == Some(Ycsb::F) {
             OperationKind::GetAndPut
         } else {
             OperationKind::Put
         };
-        let mut operations = vec![self.writes.report(kind)];
+        let mut operations = vec![self.writes.report(write_kind)];
         if self.options.has_probes {
             operations.push(self.increments.report(OperationKind::Increment));
         }
@@ -368,7 +378,7 @@ impl Workload {
             options: self.options,
             took,
             operations,
-            stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
+            stall,
             stale: None,
             write_backs: None,
             existing_keys: None,

@@ -109,7 +109,7 @@ impl Cluster {
         jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()
     }
 
-    /// Runs events until a command that has `started` is done.
+    /// Runs events until a command is done. `started` is the result of starting it.
     fn finish_admin(
         &mut self,
         command: &AdminCommand,
@@ -122,14 +122,20 @@ impl Cluster {
             if let Poll::Ready(result) = job.poll(self) {
                 break result;
             }
-            match self.interrupt.planned {
-                // A command that does not stop there is played on, beyond that time.
-                Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
-                _ => assert!(
+
+            // A replay pauses the clock at its stop time, so that the job is polled there. A job
+            // that does not stop then runs on.
+            if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
+                && self.world.now < at
+            {
+                self.step_until_stop();
+            } else {
+                assert!(
                     self.step(),
                     "a request without an answer has a timer or a message in the queue"
-                ),
+                );
             }
+
             events += 1;
             if events.is_multiple_of(EVENTS_PER_REPORT)
                 && let Some(change) = self.inspect().change_under_way()
@@ -185,8 +191,8 @@ impl Inspection for Cluster {
         self.world.copies_of(key)
     }
 
-    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
-        self.world.keys(Some(node))
+    fn keys_on(&mut self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
+        self.world.keys(Some(name))
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {

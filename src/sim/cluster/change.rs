@@ -8,6 +8,14 @@
 //!
 //! A node that has left the ring stays up until it has replied to its clients, so a removal fails
 //! no requests.
+//!
+//! The [`ChangeLog`] follows a change through these calls:
+//!
+//! 1. [`begin`](ChangeLog::begin) gives an operator's command to the leader.
+//! 2. [`take_over`](ChangeLog::take_over) passes the change to each new leader.
+//! 3. [`end`](ChangeLog::end) delivers the result, except for a complete removal.
+//! 4. For a removal, [`retire`](ChangeLog::retire) prepares the report, and
+//!    [`finish_retirement`](ChangeLog::finish_retirement) delivers it once the nodes have stopped.
 
 pub(super) mod progress;
 
@@ -88,10 +96,11 @@ impl ChangeLog {
 
     /// Shows a message to the tracker of the running change, if it is a request of that change.
     pub(super) fn on_arrival(&mut self, envelope: &Envelope, now: Time) {
-        if let (Body::Request(request), RequestId::Change { change, .. }) =
-            (&envelope.body, envelope.request_id)
-            && let Some(ObservedChange { id, tracker: Some(tracker), .. }) = &mut self.running
-            && *id == change
+        if let Body::Request(request) = &envelope.body
+            && let RequestId::Change { change, .. } = envelope.request_id
+            && let Some(running) = &mut self.running
+            && running.id == change
+            && let Some(tracker) = &mut running.tracker
         {
             tracker.on_request(envelope.to, request, now);
         }
@@ -121,12 +130,12 @@ impl ChangeLog {
         }
     }
 
+    /// Returns the running change, or else the removal whose nodes are retiring.
     fn current(&self) -> Option<&ObservedChange> {
-        match (&self.running, &self.retiring) {
-            (Some(running), _) => Some(running),
-            (None, Some((retiring, _))) => Some(retiring),
-            (None, None) => None,
+        if self.running.is_some() {
+            return self.running.as_ref();
         }
+        self.retiring.as_ref().map(|(change, _)| change)
     }
 
     /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
@@ -176,7 +185,7 @@ impl ChangeLog {
         let answer =
             world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
         let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
-            Ok(begun) => begun,
+            Ok((id, change)) => (id, change),
             Err(rejection) => {
                 self.answer(waiter, Err(world.hosts.rejected(rejection)));
                 self.stop_former_members(world, observers);
@@ -186,15 +195,18 @@ impl ChangeLog {
 
         // The change is noted before the leader's first requests and events are handled.
         let tracker = track(world, &change);
-        let joins = matches!(change, Change::Add(_));
-        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), world.now);
-        let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
-        if !joins {
-            for node in observed.nodes() {
+        let origin = ChangeOrigin::Operator(change);
+        let change = ObservedChange {
+            tracker,
+            waiter: Some(waiter),
+            ..ObservedChange::new(id, leader, origin, world.now)
+        };
+        if change.is_removal() {
+            for node in change.nodes() {
                 observers.observe(world, Observation::Leaving(node));
             }
         }
-        self.running = Some(observed);
+        self.running = Some(change);
     }
 
     /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is
@@ -206,10 +218,13 @@ impl ChangeLog {
         leader: NodeId,
         resumed: Option<ChangeId>,
     ) -> Option<ObservedChange> {
-        // A change that nobody was watching is known only by the id under which it resumes.
-        let unwatched =
-            resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
-        let mut change = mem::replace(&mut self.running, unwatched)?;
+        // Assume for now that no job knows the resumed change. If one does, this is replaced below.
+        let previous = self.running.take();
+        if let Some(id) = resumed {
+            self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
+        }
+
+        let mut change = previous?;
         if change.origin.is_task() {
             // The new leader finds out by itself which tasks are still needed.
             return None;
@@ -219,17 +234,20 @@ impl ChangeLog {
         // An old leader that is paused or partitioned has not abandoned the change yet.
         let moved = machine(world, &change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
-        let former = mem::replace(&mut change.leader, leader);
+        let former_leader = mem::replace(&mut change.leader, leader);
 
         // The topology names no stage for a repair, so it begins again.
         if let ChangeOrigin::Operator(Change::Repair) = change.origin {
             self.retry = change.waiter;
             return None;
         }
-        // A clear does not: if the second try were refused, its error would deny what the first may
-        // have done.
+        // A clear is not retried: if the second try were refused, its error would deny what the
+        // first may have done.
         if let ChangeOrigin::Operator(Change::Clear(_)) = change.origin {
-            self.deliver(change, Err(Error::ClearUnconfirmed { label: world.hosts.label(former) }));
+            self.deliver(
+                change,
+                Err(Error::ClearUnconfirmed { label: world.hosts.label(former_leader) }),
+            );
             return None;
         }
 
@@ -246,7 +264,7 @@ impl ChangeLog {
         }
         // The former leader need not be silent: it may have been deposed before it began.
         observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
-        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.label(former) }));
+        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.label(former_leader) }));
         None
     }
 
@@ -308,37 +326,28 @@ impl ChangeLog {
             moved.add_earlier(mem::take(&mut change.moved_before));
         }
         let ObservedChange { leader, started, .. } = change;
-        let origin = &change.origin.clone();
+        let origin = change.origin.clone();
         observers.observe(
             world,
-            Observation::ChangeEnded { leader, origin, outcome: &outcome, started },
+            Observation::ChangeEnded { leader, origin: &origin, outcome: &outcome, started },
         );
 
-        match (origin, outcome) {
-            (ChangeOrigin::Task(task), outcome) => {
-                self.tasks.insert(*task, outcome);
-            }
-            (ChangeOrigin::Resumed, _) => {}
-            (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
-                let error = aborted(world, &change, asked, silent);
-                self.deliver(change, Err(error));
-            }
-            (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
-                let confirmed =
-                    outcome::check_confirmed(asked, &moved, &|node| world.hosts.label(node));
-                let is_removal = change.tracker.is_some() && !matches!(asked, Change::Add(_));
-                if confirmed.is_ok() && is_removal {
-                    let nodes = change.nodes();
-                    let mut lost = Vec::new();
-                    if matches!(asked, Change::ForceRemove(_)) {
-                        observers.observe(world, Observation::WritingOff(&nodes));
-                        lost = observers.checkers.write_off(world, &nodes);
-                    }
-                    return Some(Removal { nodes, change, moved, lost });
+        match origin {
+            ChangeOrigin::Operator(request) => match change.check(world, &request, outcome) {
+                Ok(moved) if change.is_removal() => {
+                    return Some(Removal::new(world, observers, change, moved));
                 }
-                let result = confirmed.map(|()| change.result(world, observers, asked, &moved));
-                self.deliver(change, result);
+                Ok(moved) => {
+                    let result = change.result(world, observers, &request, &moved);
+                    self.deliver(change, Ok(result));
+                }
+                Err(error) => self.deliver(change, Err(error)),
+            },
+            ChangeOrigin::Task(task) => {
+                self.tasks.insert(task, outcome);
             }
+            // No job waits for this change.
+            ChangeOrigin::Resumed => {}
         }
 
         self.stop_former_members(world, observers);
@@ -357,10 +366,13 @@ impl ChangeLog {
         let mut report =
             move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
         observers.observe(world, Observation::Moved { tracker, report: &report });
-        for host in world.hosts.values().filter(|host| host.is_recovering() && !host.is_retiring) {
-            report
-                .notes
-                .push(format!("{} serves no reads until the leader has restored it", host.label));
+
+        for host in world.hosts.values() {
+            if host.is_recovering() && !host.is_retiring {
+                let note =
+                    format!("{} serves no reads until the leader has restored it", host.label);
+                report.notes.push(note);
+            }
         }
         self.retiring = Some((removal.change, report));
     }
@@ -406,6 +418,24 @@ impl ChangeLog {
     }
 }
 
+impl Removal {
+    /// Takes a removal that is complete. If it was forced, writes off the data of its nodes.
+    fn new(
+        world: &World,
+        observers: &mut Observers,
+        change: ObservedChange,
+        moved: TransferStats,
+    ) -> Removal {
+        let nodes = change.nodes();
+        let mut lost = Vec::new();
+        if let ChangeOrigin::Operator(Change::ForceRemove(_)) = change.origin {
+            observers.observe(world, Observation::WritingOff(&nodes));
+            lost = observers.checkers.write_off(world, &nodes);
+        }
+        Removal { nodes, change, moved, lost }
+    }
+}
+
 impl ObservedChange {
     fn new(id: ChangeId, leader: NodeId, origin: ChangeOrigin, started: Time) -> ObservedChange {
         let moved_before = TransferStats::default();
@@ -423,12 +453,36 @@ impl ObservedChange {
 
     /// Returns the nodes that join or leave.
     fn nodes(&self) -> Vec<NodeId> {
-        self.tracker.iter().flat_map(|tracker| &tracker.members).map(|member| member.id).collect()
+        let Some(tracker) = &self.tracker else { return Vec::new() };
+        tracker.members.iter().map(|member| member.id).collect()
+    }
+
+    /// Returns true if nodes leave in this change.
+    fn is_removal(&self) -> bool {
+        self.tracker.is_some() && !matches!(self.origin, ChangeOrigin::Operator(Change::Add(_)))
+    }
+
+    /// Returns the data that has moved if the operator's `request` has succeeded, or else the error
+    /// for the operator.
+    fn check(
+        &self,
+        world: &World,
+        request: &Change,
+        outcome: ChangeOutcome,
+    ) -> Result<TransferStats, Error> {
+        match outcome {
+            ChangeOutcome::Complete(moved) => {
+                outcome::check_confirmed(request, &moved, &|node| world.hosts.label(node))?;
+                Ok(moved)
+            }
+            ChangeOutcome::Aborted { silent } => Err(aborted(world, self, request, silent)),
+        }
     }
 
     /// Returns true if all joining nodes are in the ring, or all leaving nodes are out of it.
     fn has_taken_effect(&self, world: &World) -> bool {
-        let is_member = |node: &NodeId| world.ring_members().iter().any(|it| it.id == *node);
+        let is_member =
+            |node: &NodeId| world.ring_members().iter().any(|member| member.id == *node);
         match self.origin {
             ChangeOrigin::Operator(Change::Add(_)) => self.nodes().iter().all(is_member),
             _ => !self.nodes().iter().any(is_member),
@@ -440,11 +494,14 @@ impl ObservedChange {
         &mut self,
         world: &World,
         observers: &mut Observers,
-        asked: &Change,
+        request: &Change,
         moved: &TransferStats,
     ) -> AdminResult {
+        // Clears and repairs have no tracker.
         let Some(tracker) = &mut self.tracker else {
-            if let (Change::Clear(_), Some(waiter)) = (asked, &self.waiter) {
+            if let Change::Clear(_) = request
+                && let Some(waiter) = &self.waiter
+            {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = world.now.since(self.started);
@@ -487,6 +544,7 @@ pub(super) fn move_report(
     started: Time,
 ) -> RingChangeReport {
     let pairs = PairReport::all(moved, |node| world.hosts.label(node));
+
     // A recount would miss the keys whose replicas are all down.
     let has_live_replica =
         |owners: &[NodeId]| owners.iter().any(|node| !world.hosts.is_down(*node));

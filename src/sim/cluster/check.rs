@@ -37,14 +37,14 @@ use self::rules::values::ValueChecker;
 use super::world::World;
 use crate::api::CheckReport;
 
-/// The memory of all checkers.
+/// The state of all checkers.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Checkers {
     /// The start and the epoch of the last repair that reached every node.
-    equal_since: Option<(Time, Epoch)>,
+    last_full_repair: Option<(Time, Epoch)>,
     pub last_puts: LastPuts,
-    /// The time at which no version is ahead any more because of a clear from the future.
-    clear_outlived: Time,
+    /// The time from which no version is ahead because a clear had a version in the future.
+    clear_effects_end: Time,
     /// The nodes that a forced removal has taken out of the ring, until their data is written off.
     removed_by_force: Vec<NodeId>,
     pub acks: AckHistory,
@@ -55,20 +55,20 @@ pub(in crate::cluster) struct Checkers {
     pub violations: Vec<Violation>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed
     /// joiner is reused.
-    had_incarnations: BTreeMap<NodeId, u64>,
+    former_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,
-    /// The node that has received a get in the event that is being played, unless it has refused
-    /// it.
+    /// The node that is serving a get in the current event. It is reset if the node refuses the
+    /// get.
     reader: Option<NodeId>,
 }
 
 impl Checkers {
     /// Records violations at the current time.
     pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
-        let room = MAX_FINDINGS - self.violations.len();
-        for violation in violations.into_iter().take(room) {
-            self.violations
-                .push(violation.with_labels(|node| world.hosts.label(node)).happened_at(world.now));
+        let free_slots = MAX_FINDINGS - self.violations.len();
+        for violation in violations.into_iter().take(free_slots) {
+            let violation = violation.with_labels(|node| world.hosts.label(node));
+            self.violations.push(violation.happened_at(world.now));
         }
     }
 }
@@ -82,7 +82,7 @@ pub(in crate::cluster) type HasHeld<'a> = &'a dyn Fn(NodeId, &Key, Version) -> b
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct LastPuts {
     /// The time that counts for all keys.
-    of_any_key: Time,
+    all_keys: Time,
     /// If present, a write counts only for its own key. That checks more, but costs a lookup for
     /// each write.
     by_key: Option<BTreeMap<Key, Time>>,
@@ -91,20 +91,26 @@ pub(in crate::cluster) struct LastPuts {
 impl LastPuts {
     /// Sets whether subsequent writes are tracked per key.
     pub fn keep_by_key(&mut self, on: bool) {
-        let earlier = std::mem::replace(&mut self.by_key, on.then(BTreeMap::new));
-        self.of_any_key =
-            earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);
+        // The times so far count for all keys from now on.
+        if let Some(by_key) = self.by_key.take() {
+            self.all_keys = by_key.into_values().fold(self.all_keys, Time::max);
+        }
+        if on {
+            self.by_key = Some(BTreeMap::new());
+        }
     }
 
     fn on_put(&mut self, key: &Key, now: Time) {
         match &mut self.by_key {
             Some(by_key) => _ = by_key.insert(key.clone(), now),
-            None => self.of_any_key = now,
+            None => self.all_keys = now,
         }
     }
 
     fn for_key(&self, key: &Key) -> Time {
-        let own = self.by_key.as_ref().and_then(|by_key| by_key.get(key).copied());
-        self.of_any_key.max(own.unwrap_or_default())
+        match self.by_key.as_ref().and_then(|by_key| by_key.get(key)) {
+            Some(&key_time) => self.all_keys.max(key_time),
+            None => self.all_keys,
+        }
     }
 }

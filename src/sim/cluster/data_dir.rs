@@ -55,8 +55,8 @@ struct ClusterScan {
     logs: BTreeMap<String, WalRecovery>,
     /// The stores of the logs that have any record, until their nodes start.
     stores: BTreeMap<String, (Store, RecoveredState)>,
-    /// A node whose log has lost data, and every topology with it.
-    emptied: Option<String>,
+    /// The name of a node whose log has lost data and holds no topology any more.
+    emptied_log: Option<String>,
     /// Node directories that the newest topology does not name.
     leftovers: Vec<String>,
 }
@@ -70,7 +70,8 @@ impl ClusterDir {
     ) -> Result<ClusterScan, StorageError> {
         let mut scan =
             ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
-        let mut incomplete = IncompleteWals::default();
+
+        // Replay the log in each node directory that has one.
         let mut without_wal = Vec::new();
         let mut logs = Vec::new();
         for label in labels {
@@ -94,8 +95,9 @@ impl ClusterDir {
         };
 
         // Whether an incomplete log matters is known only once the newest topology is.
-        for (label, opened) in opened {
-            if let Err(error) = opened.and_then(|(store, state)| scan.add(&label, store, state)) {
+        let mut incomplete = IncompleteWals::default();
+        for (label, result) in opened {
+            if let Err(error) = result.and_then(|(store, state)| scan.add(&label, store, state)) {
                 incomplete.defer(&label, error)?;
             }
         }
@@ -104,8 +106,10 @@ impl ClusterDir {
         let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
         let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
         incomplete.refuse_needed(&members)?;
+
+        // If no log has a topology, the cluster must be one without nodes.
         if scan.newest.is_none() {
-            if let Some(label) = scan.emptied.take()
+            if let Some(label) = scan.emptied_log.take()
                 && self.directory.has_nodes()
             {
                 return Err(StorageError::NothingIntact { label });
@@ -131,25 +135,23 @@ impl ClusterScan {
     ) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
         self.clock = self.clock.max(state.clock);
-        let vote = state.ballot.as_deref().and_then(HardState::decode);
-        if let Some(vote) = &vote {
-            self.term = self.term.max(vote.term);
+        let hard_state = state.ballot.as_deref().and_then(HardState::decode);
+        if let Some(hard_state) = &hard_state {
+            self.term = self.term.max(hard_state.term);
         }
 
         let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
             let end = WalState::new(topology.epoch(), &topology.encode(), state.wal.last_sequence);
             self.closed.check(label, end, state.recovering)?;
-            if let Some(vote) = &vote
-                && let Some(appointment) = vote.appointment_after(topology.epoch())
+            if let Some(hard_state) = &hard_state
+                && let Some(appointment) = hard_state.appointment_after(topology.epoch())
+                && self.appointment.as_ref().is_none_or(|old| old.epoch() <= appointment.epoch())
             {
-                let known = self.appointment.as_ref();
-                if known.is_none_or(|known| known.epoch() <= appointment.epoch()) {
-                    self.appointment = Some(Arc::clone(appointment));
-                }
+                self.appointment = Some(Arc::clone(appointment));
             }
         } else if state.recovering {
-            self.emptied = Some(label.to_owned());
+            self.emptied_log = Some(label.to_owned());
         }
 
         if let Some(topology) = topology
@@ -165,8 +167,8 @@ impl ClusterScan {
         Ok(())
     }
 
-    /// Gives the newest topology the voters that are to elect the first leader, if it names others
-    /// or none.
+    /// Makes sure that the newest topology names the voters that are to elect the first leader: the
+    /// appointed ones after an appointment, and founding voters if it has none.
     fn choose_voters(&mut self) {
         let Some(newest) = &self.newest else { return };
         let record = newest.record();
@@ -187,11 +189,11 @@ impl ClusterScan {
 
 /// Creates the first nodes of a new cluster, named `node1`, `node2` and so on.
 pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
-    let given = cluster.world.config.nodes;
-    if given > MAX_NODES {
+    let node_count = cluster.world.config.nodes;
+    if node_count > MAX_NODES {
         return Err(Error::Setting {
             setting: "the number of nodes",
-            given,
+            given: node_count,
             least: 0,
             most: MAX_NODES,
         });
@@ -200,7 +202,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)
         .map_err(|why| cluster.world.hosts.rejected(why))?;
     let mut members = Vec::new();
-    for (id, zone) in (1..).zip(cluster.world.config.zones.zones()).take(given) {
+    for (id, zone) in (1..).zip(cluster.world.config.zones.zones()).take(node_count) {
         members.push(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes, zone });
     }
     create_founders(cluster, &members)?;
@@ -210,7 +212,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     cluster.world.dir.save_power_losses()?;
     // The directory counts as created only now that all logs hold the first topology.
     cluster.world.dir.directory.finish_creation()?;
-    Ok(cluster.world.dir.directory.set_has_nodes(given > 0)?)
+    Ok(cluster.world.dir.directory.set_has_nodes(node_count > 0)?)
 }
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
@@ -233,10 +235,10 @@ pub(super) fn recover(
     start_recovered(cluster, &mut scan, report)?;
 
     // Leftovers go only now: the one log with the newest topology may belong to a node that has
-    // left.
+    // left. The files of the last node stay as long as FORMAT says that there is one.
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
-    // The files of the last node stay as long as FORMAT says that there is one.
-    if cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
+    let is_recorded = cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok();
+    if has_nodes || is_recorded {
         for label in &scan.leftovers {
             if let Err(why) = cluster.world.dir.remove(label) {
                 report.notes.push(files_remain(label, &why));
@@ -244,15 +246,27 @@ pub(super) fn recover(
         }
     }
 
-    let Some(newest) = scan.newest else { return Ok(()) };
-    let unfinished = unfinished_change(&cluster.world, &newest);
+    match &scan.newest {
+        Some(newest) => settle_recovered(cluster, newest, report),
+        None => Ok(()),
+    }
+}
+
+/// Runs a cluster that has just started at the topology `newest` until it has a leader, has ended
+/// any unfinished change, and has settled.
+fn settle_recovered(
+    cluster: &mut Cluster,
+    newest: &Arc<Topology>,
+    report: &mut OpenReport,
+) -> Result<(), Error> {
+    let unfinished = unfinished_change(&cluster.world, newest);
     hurry_election(cluster);
     // All nodes have the newest topology now, which completes a clearing that only some logs had.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
 
     // The leader resumes the change that the topology names. If that removes the last node, no
     // leader remains.
-    if has_nodes {
+    if !newest.nodes().is_empty() {
         match await_leader(cluster) {
             Err(Error::Storage(StorageError::DiskFull { file })) => {
                 report.notes.push(become_read_only(&cluster.world, &file).to_owned());
@@ -264,8 +278,8 @@ pub(super) fn recover(
     }
     let mut timer = WaitTimer::new(cluster.world.now);
     cluster.run_until(|cluster| poll_change(cluster, &mut timer, cluster.changes.is_idle()))?;
-    if let Some(found) = unfinished {
-        report.notes.extend(resumed_change_notes(cluster, &found));
+    if let Some(topology) = unfinished {
+        report.notes.extend(resumed_change_notes(cluster, &topology));
     }
 
     let nodes = cluster.world.hosts.ids_where(|_, _| true);
@@ -289,23 +303,29 @@ fn unfinished_change(world: &World, newest: &Arc<Topology>) -> Option<Arc<Topolo
         .cloned()
 }
 
-/// Says how the ring change has ended that was in progress in the topology that was `found`.
-fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> {
-    let TopologyRecord { members: old, change: Some((_, new)), dead, .. } = found.record() else {
-        return Vec::new();
-    };
-    let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
-    let labels: Vec<_> = changed.map(|node| node.label).collect();
-    let nodes = list(&labels);
-    let change = if new.len() > old.len() { "join" } else { "removal" };
-    if cluster.world.ring_members() != new {
-        return vec![format!("the unfinished {change} of {nodes} was rolled back")];
+/// Says how the ring change that was in progress in the recovered `topology` has ended.
+fn resumed_change_notes(cluster: &mut Cluster, topology: &Topology) -> Vec<String> {
+    let record = topology.record();
+    let old_members = &record.members;
+    let Some((_, new_members)) = &record.change else { return Vec::new() };
+
+    // The nodes that join or leave are on only one of the two rings.
+    let mut labels = Vec::new();
+    for member in topology.nodes() {
+        if old_members.contains(&member) != new_members.contains(&member) {
+            labels.push(member.label);
+        }
+    }
+    let subject = list(&labels);
+    let change = if new_members.len() > old_members.len() { "join" } else { "removal" };
+    if cluster.world.ring_members() != new_members {
+        return vec![format!("the unfinished {change} of {subject} was rolled back")];
     }
 
-    let mut notes = vec![format!("the unfinished {change} of {nodes} is now complete")];
-    if !dead.is_empty() {
-        let lost = cluster.observers.checkers.write_off(&cluster.world, dead);
-        notes.extend(lost_keys_note(&nodes, &lost));
+    let mut notes = vec![format!("the unfinished {change} of {subject} is now complete")];
+    if !record.dead.is_empty() {
+        let lost_keys = cluster.observers.checkers.write_off(&cluster.world, &record.dead);
+        notes.extend(lost_keys_note(&subject, &lost_keys));
     }
     notes
 }
@@ -346,20 +366,7 @@ fn start_recovered(
 ) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
 
-    // A version that is later than the close is from a wrong clock, and following it would expire
-    // keys.
-    let ended = match scan.closed.time {
-        Some(closed) => closed.max(scan.clock),
-        // The marker of an earlier release has no time, but then every node has logged it.
-        None if scan.closed.is_known() => scan.clock,
-        None => scan.time,
-    };
-    cluster.world.now = cluster.world.now.max(ended + Duration::from_micros(1));
-    if scan.time > ended {
-        cluster.world.faults.skew_range.1 =
-            scan.time.since(ended).as_micros().try_into().unwrap_or(i64::MAX);
-        cluster.world.faults.skew_outlived = scan.time + MAX_AHEAD;
-    }
+    resume_clock(&mut cluster.world, scan);
     cluster.world.reopened_after = Some((scan.time, scan.term));
     cluster.world.config.replicas = newest.record().replicas;
     cluster.world.config.vnodes = newest.record().vnodes;
@@ -395,6 +402,25 @@ fn start_recovered(
         fence(cluster, member.id, newest)?;
     }
     Ok(())
+}
+
+/// Moves virtual time to just after the end of the previous session.
+fn resume_clock(world: &mut World, scan: &ClusterScan) {
+    let session_end = match scan.closed.time {
+        Some(close_time) => close_time.max(scan.clock),
+        // The marker of an earlier release has no time, but then every node has logged it.
+        None if scan.closed.is_known() => scan.clock,
+        None => scan.time,
+    };
+    world.now = world.now.max(session_end + Duration::from_micros(1));
+
+    // A version from after that end comes from a wrong clock. Following it would expire keys, so it
+    // counts as the effect of a past skew instead.
+    if scan.time > session_end {
+        let skew = scan.time.since(session_end);
+        world.faults.highest_skew = skew.as_micros().try_into().unwrap_or(i64::MAX);
+        world.faults.skew_effects_end = scan.time + MAX_AHEAD;
+    }
 }
 
 /// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may

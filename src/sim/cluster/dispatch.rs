@@ -292,7 +292,8 @@ impl Cluster {
         }
     }
 
-    /// Calls `reply`, which returns true if it has answered a client.
+    /// Calls `reply`, which returns true if it has answered a client, and then ends a removal that
+    /// waited only for that client.
     fn end_request(&mut self, reply: impl FnOnce(&mut Clients) -> bool) {
         let has_answered = reply(&mut self.clients());
         // This may have been the last client of a node that has left the ring.

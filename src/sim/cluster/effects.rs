@@ -29,10 +29,30 @@ use crate::api::Absence;
 pub(super) struct Effects {
     /// Its latest requests, ascending. Those of background clients are not among them.
     operations: VecDeque<OperationId>,
-    /// Their messages that are neither answered nor lost: the replica, the coordinator and the id.
-    unanswered: BTreeSet<(NodeId, NodeId, RequestId)>,
+    /// The messages of those requests that are neither answered nor lost.
+    unanswered: BTreeSet<ReplicaRequest>,
     pub needs_gossip: bool,
     pub needs_leader: bool,
+}
+
+/// Identifies a coordinator's request to one replica.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct ReplicaRequest {
+    replica: NodeId,
+    coordinator: NodeId,
+    id: RequestId,
+}
+
+impl ReplicaRequest {
+    /// Returns the request that a message carries or answers.
+    #[inline]
+    fn from_message(envelope: &Envelope) -> ReplicaRequest {
+        let Envelope { from, to, request_id: id, .. } = *envelope;
+        match envelope.body {
+            Body::Answer(_) => ReplicaRequest { replica: from, coordinator: to, id },
+            _ => ReplicaRequest { replica: to, coordinator: from, id },
+        }
+    }
 }
 
 impl Effects {
@@ -44,24 +64,21 @@ impl Effects {
     #[inline(always)]
     pub(super) fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
-            Observation::Sent {
-                envelope: &Envelope { from, to, request_id, body: Body::Request(_), .. },
-                ..
-            } => {
-                if let RequestId::Task { operation, .. } = request_id
+            Observation::Sent { envelope, .. } => {
+                if let Body::Request(_) = envelope.body
+                    && let RequestId::Task { operation, .. } = envelope.request_id
                     && self.operations.binary_search(&operation).is_ok()
-                    && world.faults.is_prompt(to)
+                    && world.faults.is_unimpaired(envelope.to)
                 {
-                    self.unanswered.insert((to, from, request_id));
+                    self.unanswered.insert(ReplicaRequest::from_message(envelope));
                 }
             }
-            Observation::Lost { envelope, .. } | Observation::Receiving { envelope, .. }
-                if matches!(envelope.body, Body::Answer(_)) =>
-            {
-                self.unanswered.remove(&(envelope.from, envelope.to, envelope.request_id));
+            // The wait ends when the reply arrives, or when the request or the reply is lost.
+            Observation::Receiving { envelope, .. } if matches!(envelope.body, Body::Answer(_)) => {
+                self.unanswered.remove(&ReplicaRequest::from_message(envelope));
             }
             Observation::Lost { envelope, .. } => {
-                self.unanswered.remove(&(envelope.to, envelope.from, envelope.request_id));
+                self.unanswered.remove(&ReplicaRequest::from_message(envelope));
             }
             Observation::Founded => self.needs_leader = true,
             _ => {}
@@ -80,41 +97,51 @@ impl Effects {
     /// Returns true if a healthy replica still owes a reply to one of the command's requests.
     pub(super) fn awaits_replica(&self, world: &World, has_workload: bool) -> bool {
         // Waiting for an overloaded node would mean waiting for the background clients.
-        let is_swamped = |node| has_workload && world.was_overloaded(node, world.now);
-        self.unanswered.iter().any(|&(replica, coordinator, _)| {
-            world.is_responsive(replica) && world.is_responsive(coordinator) && !is_swamped(replica)
+        let is_overloaded = |node| has_workload && world.was_overloaded(node, world.now);
+        self.unanswered.iter().any(|&ReplicaRequest { replica, coordinator, .. }| {
+            world.is_responsive(replica)
+                && world.is_responsive(coordinator)
+                && !is_overloaded(replica)
         })
     }
 }
 
-/// Returns true until each voter follows a leader, and has synced that. A later sync would cover
-/// the first put too.
+/// Returns true until each voter follows a leader, and has synced its vote. A later sync would
+/// cover the first put too.
 pub(super) fn is_electing(world: &World) -> bool {
-    let follows = |id| {
-        world
-            .hosts
-            .agent(id)
-            .and_then(Agent::leader)
-            .is_some_and(|leader| world.hosts.is_ready_to_lead(leader))
-    };
-    let is_writing =
-        |id| world.hosts.store(id).is_some_and(|store| !store.staged_records().is_empty());
-    let voters = &world.topology.record().voters;
-    voters.iter().any(|&id| world.hosts.is_readable(id) && (!follows(id) || is_writing(id)))
+    for &id in &world.topology.record().voters {
+        if !world.hosts.is_readable(id) {
+            continue;
+        }
+        let leader = world.hosts.agent(id).and_then(Agent::leader);
+        if !leader.is_some_and(|leader| world.hosts.is_ready_to_lead(leader)) {
+            return true;
+        }
+        if world.hosts.store(id).is_some_and(|store| !store.staged_records().is_empty()) {
+            return true;
+        }
+    }
+    false
 }
 
+/// Returns the first observer and node for which [`is_misjudged`] holds.
 pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
-    let members = || world.ring_members().iter().map(|member| member.id);
-    let mut pairs = members().flat_map(|observer| members().map(move |node| (observer, node)));
-    pairs.find(|&(observer, node)| is_misjudged(world, observer, node))
+    for observer in world.ring_members() {
+        for member in world.ring_members() {
+            if is_misjudged(world, observer.id, member.id) {
+                return Some((observer.id, member.id));
+            }
+        }
+    }
+    None
 }
 
 /// Returns true if `observer` believes `node` dead, although both run and reach each other.
 pub(super) fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
-    let runs =
+    let is_running =
         |id| world.is_responsive(id) && world.hosts.wal_absence(id) != Some(Absence::Stopped);
     !world.hosts.is_believed_alive(observer, node)
-        && runs(observer)
-        && runs(node)
+        && is_running(observer)
+        && is_running(node)
         && !world.network.are_partitioned(observer, node)
 }

@@ -108,13 +108,13 @@ impl FaultInjection for Cluster {
             Fault::Drop { percent } => Ok(world.drop_messages(percent, observers)),
             Fault::Duplicate { percent } => Ok(world.duplicate_messages(percent, observers)),
             Fault::Latency(latency) => Ok(world.set_latency(latency, observers)),
-            Fault::Slow { node, factor } => world.slow(&node, factor, observers),
-            Fault::Skew { node, us } => world.skew(&node, us, observers),
-            Fault::Pause { node } => world.pause(&node, observers),
-            Fault::ScheduledKill { node, at, power_loss } => {
-                world.kill_at(&node, at, power_loss, observers)
+            Fault::Slow { node: name, factor } => world.slow(&name, factor, observers),
+            Fault::Skew { node: name, us } => world.skew(&name, us, observers),
+            Fault::Pause { node: name } => world.pause(&name, observers),
+            Fault::ScheduledKill { node: name, at, power_loss } => {
+                world.kill_at(&name, at, power_loss, observers)
             }
-            Fault::Disk { node, fault } => world.set_disk(&node, fault, observers),
+            Fault::Disk { node: name, fault } => world.set_disk(&name, fault, observers),
         }
     }
 
@@ -137,17 +137,18 @@ impl FaultInjection for Cluster {
             self.world.end_fault(fault, &mut self.observers);
         }
         for fault in &ended {
-            if let Fault::Pause { node } = fault {
-                // This fails if the node has left the ring, which the events of another node can
-                // bring about.
-                let _ = self.resume(node);
+            if let Fault::Pause { node: name } = fault {
+                // This fails if resuming an earlier node has completed this node's removal.
+                let _ = self.resume(name);
             }
         }
 
         // During a partition each side keeps its own version, so no conflict is resolved yet.
-        let is_whole = !self.world.network.is_partitioned();
-        let conflicts =
-            if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
+        let conflicts = if self.world.network.is_partitioned() {
+            Vec::new()
+        } else {
+            self.observers.checkers.acks.report_conflicts(None)
+        };
 
         let notes = self.notes_after_heal(scope, &ended);
         HealReport { ended, conflicts: loss_reports(&self.world, conflicts.iter()), notes }

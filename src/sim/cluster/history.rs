@@ -4,6 +4,7 @@
 //! time rewinds it too.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{NodeId, Time};
@@ -35,7 +36,7 @@ impl SimHistory {
     /// Records the faults that are on now.
     #[inline(never)]
     pub(super) fn note_faults(&mut self, world: &World) {
-        // A campaign records nothing, and is spared the names.
+        // A campaign records nothing, so it need not format the faults.
         if !self.recorder.is_full() {
             self.recorder.note_faults(world.disturbances(), world.now);
         }
@@ -49,19 +50,34 @@ impl SimHistory {
         via: Option<&str>,
         started: &Result<OperationId, Error>,
     ) {
-        if ticket.is_some() {
-            let chosen = self.coordinator.and_then(|node| world.hosts.labels().get(&node));
-            // A node that is down is not chosen, even if the request names it.
-            let named = || world.hosts.labels().values().find(|label| Some(&***label) == via);
-            if let Some(label) = chosen.or_else(named) {
-                self.recorder.note_node(ticket, label);
+        if ticket.is_some()
+            && let Some(name) = self.coordinator_name(world, via)
+        {
+            self.recorder.note_node(ticket, name);
+        }
+
+        match started {
+            Ok(id) => {
+                if let Some(ticket) = ticket {
+                    self.tickets.insert(*id, ticket);
+                }
             }
+            Err(error) => self.recorder.end(ticket, Err(error), world.now),
         }
-        match (started, ticket) {
-            (Ok(id), Some(ticket)) => _ = self.tickets.insert(*id, ticket),
-            (Err(error), _) => self.recorder.end(ticket, Err(error), world.now),
-            (Ok(_), None) => {}
+    }
+
+    /// Returns the name of the latest request's coordinator, or else of the node that it asked for.
+    fn coordinator_name<'a>(&self, world: &'a World, via: Option<&str>) -> Option<&'a Arc<str>> {
+        let names = world.hosts.labels();
+        if let Some(node) = self.coordinator
+            && let Some(name) = names.get(&node)
+        {
+            return Some(name);
         }
+
+        // A node that is down is not chosen, even if the request names it.
+        let via = via?;
+        names.values().find(|name| name.as_ref() == via)
     }
 
     pub(super) fn on_answer(

@@ -8,7 +8,6 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use kvsim_core::protocol::agent::Agent;
-use kvsim_core::protocol::membership::MemberView;
 use kvsim_core::protocol::ring_change::Change;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::ring::{Zone, has_zones};
@@ -72,13 +71,14 @@ impl<'a> Inspector<'a> {
         self.world.ring()
     }
 
-    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    /// Returns the keys with a visible value on one node, or on all nodes that are up, in byte
+    /// order.
     ///
     /// # Errors
     /// The node is unknown or down, or an [interrupt](super::SessionControl::set_interrupt) has
     /// ended the listing.
-    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        self.world.keys(node)
+    pub fn keys(&self, name: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        self.world.keys(name)
     }
 
     /// Returns the number of distinct keys with a visible value on the nodes that are up.
@@ -95,19 +95,19 @@ impl<'a> Inspector<'a> {
     ///
     /// # Errors
     /// E133 if the zone has no nodes, or the cluster no zones.
-    pub fn zone(&self, name: &str) -> Result<Vec<(String, NodeState)>, Error> {
+    pub fn zone(&self, zone_name: &str) -> Result<Vec<(String, NodeState)>, Error> {
         let members = self.world.topology.nodes();
         if !has_zones(&members) {
             return Err(Error::NoZones);
         }
         let nodes: Vec<_> = members
             .iter()
-            .filter(|member| member.zone.name() == name)
+            .filter(|member| member.zone.name() == zone_name)
             .map(|member| (member.label.to_string(), self.world.state(member.id)))
             .collect();
         if nodes.is_empty() {
             let known = zone_sizes(&members).into_keys().map(Zone::to_string).collect();
-            return Err(Error::UnknownZone { zone: name.to_owned(), known });
+            return Err(Error::UnknownZone { zone: zone_name.to_owned(), known });
         }
         Ok(nodes)
     }
@@ -133,40 +133,43 @@ impl<'a> Inspector<'a> {
     /// newer term wins.
     pub fn leader(&self) -> LeaderReport {
         let world = self.world;
-        let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
+        let leaders = responsive_agents(world).filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.hosts.term_of(*id));
         let term = match leader {
             Some(leader) => world.hosts.term_of(leader),
             None => {
-                let terms = observers(world).map(|(id, _)| world.hosts.term_of(id));
+                let terms = responsive_agents(world).map(|(id, _)| world.hosts.term_of(id));
                 terms.max().unwrap_or(world.ready_term)
             }
         };
 
         // The term must match too, because one node may lead in several terms.
-        let knows = |agent: &Agent| {
-            leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term)
-        };
-        let (informed, others): (Vec<_>, Vec<_>) =
-            observers(world).partition(|(_, agent)| knows(agent));
+        let mut known_to = Vec::new();
+        let mut others = Vec::new();
+        for (id, agent) in responsive_agents(world) {
+            if leader.is_some() && agent.leader() == leader && agent.election().term() == term {
+                known_to.push(world.hosts.label(id));
+            } else {
+                others.push(leader_view(world, id, agent));
+            }
+        }
 
-        let voters = world.topology.record().voters.iter();
+        let mut voters = Vec::new();
+        for &voter in &world.topology.record().voters {
+            voters.push(VoterReport { id: world.hosts.label(voter), state: world.state(voter) });
+        }
+
         let members = world.ring_members().iter().map(|member| &member.id);
         LeaderReport {
             leader: leader.map(|id| world.hosts.label(id)),
             is_ready: leader.is_some_and(|leader| world.hosts.is_ready_to_lead(leader)),
             term,
             epoch: world.topology.epoch(),
-            voters: voters
-                .map(|voter| VoterReport {
-                    id: world.hosts.label(*voter),
-                    state: world.state(*voter),
-                })
-                .collect(),
+            voters,
             critical_zone: critical_zone(world),
             lost_votes: world.hosts.labels_of(members.filter(|id| world.hosts.has_lost_vote(**id))),
-            known_to: world.hosts.labels_of(informed.iter().map(|(id, _)| id)),
-            others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
+            known_to,
+            others,
             absence: if leader.is_none() { Some(no_leader_reason(world)) } else { None },
         }
     }
@@ -180,23 +183,25 @@ impl<'a> Inspector<'a> {
         let world = self.world;
         let observers: Vec<_> = match seen_by {
             Some(label) => vec![find_observer(world, label)?],
-            None => observers(world).collect(),
+            None => responsive_agents(world).collect(),
         };
 
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
-            for MemberView { node, label, state, phi, incarnation, epoch, .. } in
-                agent.view(world.monotonic())
-            {
-                let id = match label {
+            for view in agent.view(world.monotonic()) {
+                let member_name = match view.label {
                     Some(label) => label.to_string(),
-                    None => world.hosts.label(node),
+                    None => world.hosts.label(view.node),
                 };
-                let as_seen_by = world.hosts.label(observer);
-                rows.insert(
-                    (node, observer),
-                    MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by },
-                );
+                let row = MemberViewReport {
+                    id: member_name,
+                    state: view.state,
+                    phi: view.phi,
+                    incarnation: view.incarnation,
+                    epoch: view.epoch,
+                    as_seen_by: world.hosts.label(observer),
+                };
+                rows.insert((view.node, observer), row);
             }
         }
 
@@ -317,33 +322,35 @@ impl<'a> Inspector<'a> {
         );
         world.check_interrupt()?;
         let staged = world.hosts.store(id).map(Store::staged_records).unwrap_or_default();
-        let unwritten = staged.len() as u64;
+        let staged_count = staged.len() as u64;
         for record in staged {
             scan.add(record);
         }
 
-        let LogScan { obsolete, tail, last, hidden, .. } = scan;
-        let obsolete = obsolete.finish();
-        let written = last - unwritten;
+        // For each record of the log, this has its length if it is obsolete.
+        let obsolete_lengths = scan.obsolete.finish();
+        let mut tail = Vec::new();
+        for (position, record) in &scan.tail {
+            tail.push((describe(world, record), obsolete_lengths[*position].is_some()));
+        }
+
+        let written = scan.last_sequence - staged_count;
         Ok(LogReport {
             node: label.to_owned(),
             state: world.state(id),
             sync: world.config.sync,
             size: follower.size(),
             progress: WalProgress {
-                appended: last,
+                appended: scan.last_sequence,
                 written,
                 synced: world.dir.synced_sequence(host, &follower),
             },
-            records: obsolete.len() as u64,
-            obsolete: obsolete.iter().flatten().count() as u64,
-            obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),
-            tail: tail
-                .iter()
-                .map(|(at, record)| (describe(world, record), obsolete[*at].is_some()))
-                .collect(),
-            hidden,
-            // They share the screen with the tail.
+            records: obsolete_lengths.len() as u64,
+            obsolete: obsolete_lengths.iter().flatten().count() as u64,
+            obsolete_bytes: obsolete_lengths.iter().flatten().copied().map(u64::from).sum(),
+            tail,
+            hidden: scan.hidden,
+            // The lost records share the screen with the tail.
             loss: describe_loss(world, host, written, limit.div_ceil(2)),
             torn: host.torn,
         })
@@ -355,11 +362,10 @@ impl<'a> Inspector<'a> {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
         let id = self.world.hosts.find(label)?;
-        let store = self
-            .world
-            .hosts
-            .store(id)
-            .ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
+        let Some(store) = self.world.hosts.store(id) else {
+            return Err(Error::NodeDown { label: label.to_owned() });
+        };
+
         let describe = |key| {
             let value = store.cached(&key)?;
             let is_expired = store.expiry(&key).is_some_and(|at| at <= self.world.now);
@@ -374,21 +380,24 @@ impl<'a> Inspector<'a> {
     /// Adds to `report` the replicas that stored the write after it was acknowledged.
     pub fn add_late_replicas(&self, report: &mut WriteReport) {
         let Ok(key) = Key::new(&report.key) else { return };
-        let has_write = |node| match self.world.hosts.held_of(node, &key) {
-            Some((version, is_written)) if version == report.version => is_written,
-            // An update that was retried keeps its id under a newer version.
-            _ => self
-                .world
-                .hosts
-                .entry_at(node, &key)
-                .flatten()
-                .is_some_and(|entry| entry.id() == report.version),
-        };
-        let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
-        report.late = others
-            .filter(|node| self.world.hosts.find(node).is_ok_and(has_write))
-            .cloned()
-            .collect();
+        let hosts = &self.world.hosts;
+
+        let mut late_replicas = Vec::new();
+        for name in report.replicas.iter().filter(|name| !report.acks.contains(name)) {
+            let Ok(id) = hosts.find(name) else { continue };
+            let has_write = match hosts.held_of(id, &key) {
+                Some((version, is_written)) if version == report.version => is_written,
+                // An update that was retried keeps its id under a newer version.
+                _ => {
+                    let entry = hosts.entry_at(id, &key).flatten();
+                    entry.is_some_and(|entry| entry.id() == report.version)
+                }
+            };
+            if has_write {
+                late_replicas.push(name.clone());
+            }
+        }
+        report.late = late_replicas;
     }
 
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was
@@ -407,21 +416,23 @@ impl<'a> Inspector<'a> {
     pub fn last_events(
         &self,
         limit: usize,
-        node: Option<&str>,
-        kind: Option<&str>,
+        node_name: Option<&str>,
+        kind_name: Option<&str>,
     ) -> Result<Vec<EventReport>, Error> {
-        let node = node.map(|label| self.world.hosts.find(label)).transpose()?;
-        let kind = match kind {
-            Some(name) => {
-                let named =
-                    EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
-                if named.is_none() {
-                    return Ok(Vec::new());
-                }
-                named
-            }
+        let node = match node_name {
+            Some(node_name) => Some(self.world.hosts.find(node_name)?),
             None => None,
         };
+
+        let mut kind = None;
+        if let Some(kind_name) = kind_name {
+            kind =
+                EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(kind_name));
+            // No event is of an unknown kind.
+            if kind.is_none() {
+                return Ok(Vec::new());
+            }
+        }
 
         let events = self.observers.trace.latest(limit, node, kind);
         Ok(events.into_iter().map(|event| event_report(self.world, event)).collect())
@@ -482,7 +493,7 @@ struct LogScan {
     /// The last records, each with its position in the log.
     tail: VecDeque<(usize, Record)>,
     /// The sequence number of the last record.
-    last: u64,
+    last_sequence: u64,
     /// The position of the next record.
     position: usize,
     /// The number of records that were left out because they are not writes.
@@ -492,7 +503,7 @@ struct LogScan {
 impl LogScan {
     fn add(&mut self, record: Record) {
         self.obsolete.push(&record.body);
-        self.last = record.sequence;
+        self.last_sequence = record.sequence;
 
         let is_write = matches!(&record.body, RecordBody::Version { key, .. } if !key.is_ballot());
         if self.shows_all || is_write {
@@ -517,12 +528,13 @@ pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
         let zone = if has_zones { member.map(|member| member.zone.clone()) } else { None };
         let replica = host.process.as_ref().map(|process| process.replica());
         let report = NodeReport::new(world.hosts.label(id), world.state(id), tokens, replica);
-        (id, NodeReport { zone, faults: world.faults.of_node(id, &world.hosts), ..report })
+        (id, NodeReport { zone, faults: world.faults.active_on(id, &world.hosts), ..report })
     });
     StatsReport::new(nodes, stored, world.topology.ring(), world.clients.counts())
 }
 
-/// Returns the one of several zones that has at least half of the voters.
+/// Returns the zone with at least half of the voters, whose loss would leave no majority. Returns
+/// `None` if the cluster has only one zone.
 fn critical_zone(world: &World) -> Option<Zone> {
     let mut members = world.topology.nodes();
     if zone_sizes(&members).len() < 2 {
@@ -540,36 +552,32 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
         return vec!["copies are still moving, because a ring change is in progress".to_owned()];
     }
 
-    let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
-    let mut by_reason = BTreeMap::<_, Vec<String>>::new();
+    let expected_copies = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
+    let mut differences_by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (id, label, _) in world.hosts.running() {
-        let owned = owned.get(&id).copied().unwrap_or(0);
-        let held = stored.copies.get(&id).copied().unwrap_or(0);
-        let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
-        let difference = match held.cmp(&owned) {
-            Ordering::Less => format!("{label} lacks {} {copies}", owned - held),
-            Ordering::Greater => format!("{label} has {} outdated {copies}", held - owned),
+        let expected = expected_copies.get(&id).copied().unwrap_or(0);
+        let actual = stored.copies.get(&id).copied().unwrap_or(0);
+        let noun = if expected.abs_diff(actual) == 1 { "copy" } else { "copies" };
+        let difference = match actual.cmp(&expected) {
+            Ordering::Less => format!("{label} lacks {} {noun}", expected - actual),
+            Ordering::Greater => format!("{label} has {} outdated {noun}", actual - expected),
             Ordering::Equal => continue,
         };
-        by_reason.entry(why_behind(world, id)).or_default().push(difference);
+        differences_by_reason.entry(why_behind(world, id)).or_default().push(difference);
     }
-    by_reason
-        .into_iter()
-        .map(|(why, nodes)| format!("{}, because {why}", first_names(&nodes, NAMED_NODES)))
-        .collect()
+
+    let mut notes = Vec::new();
+    for (reason, differences) in differences_by_reason {
+        notes.push(format!("{}, because {reason}", first_names(&differences, NAMED_NODES)));
+    }
+    notes
 }
 
-fn why_behind(world: &World, id: NodeId) -> String {
-    let is_for_it = |key: &Key| world.topology.is_replica(id, key.token());
-    let sender = world.hosts.processes().find(|(_, process)| {
-        let mut unconfirmed = process.node.tasks().filter(|task| !task.has_confirmed(id));
-        unconfirmed.any(|task| task.write().is_some() && is_for_it(task.key()))
-            || process.node.hints().targets().any(|target| target == id)
-    });
-    let sender = sender.map(|(sender, _)| sender);
-
+/// Returns the reason why a node's copies differ from those that it should have.
+fn why_behind(world: &World, id: NodeId) -> &'static str {
+    let sender = find_pending_sender(world, id);
     let is_cut_off = sender.is_some_and(|sender| world.network.are_partitioned(sender, id));
-    let why = if is_cut_off || !world.faults.is_prompt(id) || !world.hosts.is_readable(id) {
+    if is_cut_off || !world.faults.is_unimpaired(id) || !world.hosts.is_readable(id) {
         "a fault is holding up writes"
     } else if world.hosts.is_recovering(id) {
         "the leader has not restored lost data yet"
@@ -577,18 +585,32 @@ fn why_behind(world: &World, id: NodeId) -> String {
         "writes are still on their way (`advance` delivers them)"
     } else {
         "writes were missed and no hint is left (`repair` sends them)"
-    };
-    why.to_owned()
+    }
 }
 
-/// Returns the nodes that can be asked.
-fn observers(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
+/// Returns the first node that has an unconfirmed write or a hint for `replica`.
+fn find_pending_sender(world: &World, replica: NodeId) -> Option<NodeId> {
+    for (sender, process) in world.hosts.processes() {
+        let has_write = process.node.tasks().any(|task| {
+            !task.has_confirmed(replica)
+                && task.write().is_some()
+                && world.topology.is_replica(replica, task.key().token())
+        });
+        if has_write || process.node.hints().targets().any(|target| target == replica) {
+            return Some(sender);
+        }
+    }
+    None
+}
+
+/// Returns the agents of the nodes that are up and not paused. Only these can be asked.
+fn responsive_agents(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
     world.hosts.agents().filter(|(id, _)| !world.faults.is_paused(*id))
 }
 
 fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
     let id = world.hosts.find_running(label)?;
-    observers(world)
+    responsive_agents(world)
         .find(|(other, _)| *other == id)
         .ok_or_else(|| Error::NodePaused { label: label.to_owned() })
 }
@@ -600,7 +622,9 @@ fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let is_up = |node| !world.hosts.is_down(node);
-    let value_of =
-        |node, key: &_| world.check_interrupt().and_then(|()| world.hosts.stored_value(node, key));
+    let value_of = |node, key: &Key| {
+        world.check_interrupt()?;
+        world.hosts.stored_value(node, key)
+    };
     RingPlan::new(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

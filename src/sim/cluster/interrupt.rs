@@ -38,18 +38,19 @@ impl InterruptState {
     /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
     /// reached.
     pub fn poll(&self, world: &World) -> bool {
-        let InterruptState { planned, polls, stopped_at } = self;
         // The calls are counted, so that a replay can stop at the same one.
-        let poll = polls.replace(polls.get() + 1);
-        let is_planned = planned.is_some_and(|planned| match planned {
-            ReplayPoint::Poll(at) => poll >= at,
-            ReplayPoint::Time(at) => world.now >= at,
-        });
+        let poll = self.polls.get();
+        self.polls.set(poll + 1);
 
-        let stops = is_planned || world.interrupt.load(Ordering::Relaxed);
-        if stops && stopped_at.get().is_none() {
-            stopped_at.set(Some(poll));
+        let is_at_replay_point = match self.planned {
+            Some(ReplayPoint::Poll(at)) => poll >= at,
+            Some(ReplayPoint::Time(at)) => world.now >= at,
+            None => false,
+        };
+        let should_stop = is_at_replay_point || world.interrupt.load(Ordering::Relaxed);
+        if should_stop && self.stopped_at.get().is_none() {
+            self.stopped_at.set(Some(poll));
         }
-        stops
+        should_stop
     }
 }

@@ -63,21 +63,24 @@ impl Cluster {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
 
-        let (missing, recovered) = self.reopen(id, label, was_down).inspect_err(|error| {
-            if !error.is_interrupt() {
-                self.observers.observe(&self.world, Observation::RestartFailed { node: id, error });
-            }
-        })?;
+        let (missing_log_note, recovered) =
+            self.reopen(id, label, was_down).inspect_err(|error| {
+                if !error.is_interrupt() {
+                    self.observers
+                        .observe(&self.world, Observation::RestartFailed { node: id, error });
+                }
+            })?;
         let log = recovered.wal;
 
         self.observers.expect_gossip();
-        let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
+        let has_noticed_damage =
+            log.set_aside.is_some() || log.lacks_end || missing_log_note.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);
         self.observers
             .observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
 
         let mut notes = self.world.dir.directory.take_notes();
-        notes.extend(missing);
+        notes.extend(missing_log_note);
         notes.extend(log.note(label));
         if self.world.hosts.has_lost_vote(id) {
             notes.push(format!(
@@ -102,7 +105,7 @@ impl Cluster {
         label: &str,
         was_down: bool,
     ) -> Result<(Option<String>, RecoveredState), Error> {
-        let missing = self.world.replace_log_if_missing(label)?;
+        let missing_log_note = self.world.replace_log_if_missing(label)?;
 
         let mut config = self.world.node_config(id, label);
         // The operator sees that there is no other node, and says so.
@@ -114,7 +117,7 @@ impl Cluster {
         }
 
         let recovered = self.start_process(config, &mut TopologyCache::default())?;
-        Ok((missing, recovered))
+        Ok((missing_log_note, recovered))
     }
 
     /// Opens a node on its disk, and carries out its first outputs.
@@ -164,12 +167,13 @@ pub(super) fn create_founders(cluster: &mut Cluster, members: &[Member]) -> Resu
     record.voters = founding_voters(members);
     record.members = members.to_vec();
 
-    let empty = std::mem::replace(&mut cluster.world.topology, Arc::new(Topology::new(record)));
+    let empty_topology =
+        std::mem::replace(&mut cluster.world.topology, Arc::new(Topology::new(record)));
     for member in members {
         let topology = Arc::clone(&cluster.world.topology);
         if let Err(error) = cluster.create_node(member, topology, None) {
             // The ring must not name a node that does not exist.
-            cluster.world.topology = empty;
+            cluster.world.topology = empty_topology;
             return Err(error);
         }
     }

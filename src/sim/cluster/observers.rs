@@ -45,12 +45,15 @@ impl Sink for Observers {
     // it needs.
     #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
+        // The trace, the checkers and the metrics see everything.
         self.trace.observe(world, observation);
         let has_held = |node, key: &Key, version| {
-            self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version))
+            self.outside.as_ref().is_some_and(|observer| observer.has_held(node, key, version))
         };
         self.checkers.observe(world, observation, &has_held);
         self.metrics.observe(world, observation);
+
+        // The optional observers. The first two need only a few kinds of observations.
         if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped =
             observation
             && let Some(tracer) = &mut self.storage
@@ -68,6 +71,8 @@ impl Sink for Observers {
         if self.outside.is_some() {
             self.tell_outside(world, observation);
         }
+
+        // These observations may change the list of faults that the history and the workload keep.
         if let Observation::FaultChanged { .. }
         | Observation::Partitioned(_)
         | Observation::ProcessStarted { .. }
@@ -80,12 +85,15 @@ impl Sink for Observers {
                 faults.update(world.now, world.disturbances());
             }
         }
-        // A clear may take effect long after its command has ended with an error.
+
+        // The history begins anew after a clear. That is decided here, because a clear may take
+        // effect long after its command has ended with an error.
         if let Observation::TopologyChanged { before, .. } = observation
             && before.record().cleared_before < world.topology.record().cleared_before
         {
             self.history.recorder.restart();
         }
+
         if let Some(recorder) = &mut self.recorder {
             // The recorder marks the writes that the checkers have found to be lost.
             recorder.observe(world, observation, &self.checkers.acks);

@@ -82,32 +82,50 @@ impl Cluster {
 }
 
 /// Chooses the coordinator and the consistency level of a put. Returns `None` if no replica reaches
-/// enough others for the level `least`.
-fn choose_route(world: &World, key: &Key, least: Level) -> Option<RequestOptions> {
+/// enough others for `min_level`.
+fn choose_route(world: &World, key: &Key, min_level: Level) -> Option<RequestOptions> {
     let replicas = world.topology.replicas(key.token()).as_slice();
-    let can_write = |node: &NodeId| world.is_responsive(*node) && world.hosts.is_readable(*node);
-    let writable = || replicas.iter().copied().filter(can_write);
-    let reached_by = |from: NodeId| {
-        writable().filter(move |&to| {
-            to == from
-                || (!world.network.are_partitioned(from, to)
-                    && world.hosts.is_believed_alive(from, to))
-        })
-    };
+    let needed = min_level.need(replicas.len());
 
-    let needed = least.need(replicas.len());
-    let candidates = writable().filter(|node| reached_by(*node).count() >= needed);
-    let coordinator = candidates.max_by_key(|node| world.faults.is_prompt(*node))?;
+    // Choose a replica that reaches enough replicas, preferably one without faults.
+    let coordinator = replicas
+        .iter()
+        .copied()
+        .filter(|&node| can_write(world, node))
+        .filter(|&node| reachable_replicas(world, node, replicas).count() >= needed)
+        .max_by_key(|&node| world.faults.is_unimpaired(node))?;
 
     // Wait for every healthy replica, or the first reads of the run could be stale.
-    let healthy = reached_by(coordinator).filter(|node| world.faults.is_prompt(*node)).count();
-    let level =
-        Level::ALL.into_iter().rfind(|level| level.need(replicas.len()) == healthy.max(needed));
+    let healthy_count = reachable_replicas(world, coordinator, replicas)
+        .filter(|&node| world.faults.is_unimpaired(node))
+        .count();
+    let acks = healthy_count.max(needed);
+    let level = Level::ALL.into_iter().rfind(|level| level.need(replicas.len()) == acks);
     Some(RequestOptions {
         level,
         via: Some(world.hosts.label(coordinator)),
         ..RequestOptions::default()
     })
+}
+
+/// Returns the `replicas` that would take a write from `coordinator`.
+fn reachable_replicas(
+    world: &World,
+    coordinator: NodeId,
+    replicas: &[NodeId],
+) -> impl Iterator<Item = NodeId> {
+    replicas.iter().copied().filter(move |&node| {
+        if !can_write(world, node) {
+            return false;
+        }
+        node == coordinator
+            || (!world.network.are_partitioned(coordinator, node)
+                && world.hosts.is_believed_alive(coordinator, node))
+    })
+}
+
+fn can_write(world: &World, node: NodeId) -> bool {
+    world.is_responsive(node) && world.hosts.is_readable(node)
 }
 
 /// The puts in flight at once. It is well below [`MAX_IN_FLIGHT`](super::MAX_IN_FLIGHT).

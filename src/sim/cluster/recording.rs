@@ -70,10 +70,11 @@ impl Records<'_> {
             recorder.on_explained(id);
         }
         let tracer = self.observers.storage.take_if(|tracer| tracer.operation == id);
-        let storage = tracer.map(|tracer| tracer.finish(self.world)).unwrap_or_default();
-        Ok(Explanation {
-            storage,
-            ..self.observers.trace.explain(self.world, id, key, started, reply)?
-        })
+
+        let mut explanation = self.observers.trace.explain(self.world, id, key, started, reply)?;
+        if let Some(tracer) = tracer {
+            explanation.storage = tracer.finish(self.world);
+        }
+        Ok(explanation)
     }
 }

@@ -142,7 +142,7 @@ fn describe_request(
     intents.sort_by(|a, b| a.key.cmp(&b.key));
 
     let transaction = match &request.sender {
-        Some(RequestSender::Commit(name)) => Some(name.clone()),
+        Some(RequestSender::Commit(txn_name)) => Some(txn_name.clone()),
         _ => None,
     };
     let is_running =
@@ -158,9 +158,11 @@ fn describe_request(
     })
 }
 
+/// Lists the replicas of `key` that hold the intent of `write`, and those whose state is unknown.
 fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {
     let mut report =
         IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };
+    // The key is valid, so this fails only in a cluster without nodes, which has no copies.
     for copy in world.copies_of(key.bytes()).unwrap_or_default() {
         if copy.state == CopyState::Unknown {
             report.down.push(copy.node);

@@ -33,37 +33,21 @@ pub struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    /// Chooses the coordinator of an operation and registers its client. The flag is true if that
-    /// node is paused.
+    /// Chooses the coordinator of an operation and registers its client. Returns the operation's
+    /// id, and true if the coordinator is paused, in which case the request waits for it.
     pub(super) fn admit(
         &mut self,
         key: Key,
         op: ClientOp,
         options: &RequestOptions,
     ) -> Result<(OperationId, bool), Error> {
-        let id = OperationId(self.world.clients.next_operation);
-        let is_write = op.is_write();
         let levels = self.world.config.levels;
-        let default_level = if is_write { levels.write } else { levels.read };
+        let default_level = if op.is_write() { levels.write } else { levels.read };
         let level = options.level.unwrap_or(default_level);
+        let coordinator = self.route(&key, &op, level, options.via.as_deref())?;
 
-        let coordinator =
-            choose_coordinator(self.world, &key, is_write, level, options.via.as_deref());
-        // The history names the coordinator even if it is too busy to take the request.
-        self.observers.history.coordinator = coordinator.as_ref().ok().copied();
-        let coordinator = coordinator.and_then(|node| check_not_busy(self.world, node));
-
-        // A wrong name or an empty cluster is the user's mistake, and does not count as a failed
-        // operation.
-        if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) =
-            coordinator
-        {
-            self.world.clients.counts.issued += 1;
-            self.world.clients.counts.failed += 1;
-            self.observers.observe(self.world, Observation::Refused(&op));
-        }
-        let coordinator = coordinator?;
-
+        // Register the client.
+        let id = OperationId(self.world.clients.next_operation);
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 
@@ -106,10 +90,32 @@ impl Clients<'_> {
         Ok((id, is_paused))
     }
 
-    /// Passes a coordinator's answer to its client.
+    /// Returns the coordinator of an operation. If no node can take it, counts it as failed.
+    fn route(
+        &mut self,
+        key: &Key,
+        op: &ClientOp,
+        level: Level,
+        via: Option<&str>,
+    ) -> Result<NodeId, Error> {
+        let choice = choose_coordinator(self.world, key, op.is_write(), level, via);
+        // The history names the coordinator even if it is too busy to take the request.
+        self.observers.history.coordinator = choice.as_ref().ok().copied();
+        let result = choice.and_then(|node| check_not_busy(self.world, node));
+
+        // A wrong name or an empty cluster is the user's mistake, and does not count as a failed
+        // operation.
+        if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = result {
+            self.world.clients.counts.issued += 1;
+            self.world.clients.counts.failed += 1;
+            self.observers.observe(self.world, Observation::Refused(op));
+        }
+        result
+    }
+
+    /// Passes a coordinator's answer to its client. Returns false if the client has given up.
     pub(super) fn on_outcome(&mut self, node: NodeId, answer: &ClientAnswer) -> bool {
         self.observers.observe(self.world, Observation::Decided { node, answer });
-        // The client may have given up already.
         let Some(client) = self.world.clients.open.get(&answer.operation) else { return false };
 
         let report = match &answer.outcome {
@@ -126,10 +132,10 @@ impl Clients<'_> {
                     is_seen,
                 ))
             }
-            failed => {
+            failure => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
                 let facts = CoordinatorFacts { world: self.world, coordinator: node };
-                Err(outcome::error(failed, attempt, node, &facts))
+                Err(outcome::error(failure, attempt, node, &facts))
             }
         };
         self.finish(answer.operation, report)

@@ -180,7 +180,7 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
     world.sync_host()?;
     world.config.sync = policy;
 
-    let mut unsynced = Vec::new();
+    let mut unsynced_names = Vec::new();
     for id in world.hosts.ids_where(|_, _| true) {
         let label = world.hosts.label(id);
         let boot = world.dir.boot_id(&label);
@@ -189,14 +189,14 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
             None => false,
         };
         if !is_synced {
-            unsynced.push(label);
+            unsynced_names.push(label);
         }
     }
-    if unsynced.is_empty() {
+    if unsynced_names.is_empty() {
         return Ok(Vec::new());
     }
-    let nodes = list(&unsynced);
-    Ok(vec![format!("the log could not be synced on {nodes} (down or failed); a restart syncs it")])
+    let names = list(&unsynced_names);
+    Ok(vec![format!("the log could not be synced on {names} (down or failed); a restart syncs it")])
 }
 
 /// Runs a [`StateCheck`], and lets the outside observer add to its report.
@@ -204,7 +204,7 @@ pub(super) fn check_state(
     world: &World,
     changes: &ChangeLog,
     observers: &mut Observers,
-    goes_on: &mut dyn FnMut(u8) -> bool,
+    should_continue: &mut dyn FnMut(u8) -> bool,
 ) -> Option<CheckReport> {
     let Observers { checkers, metrics, outside, .. } = observers;
     let check = StateCheck {
@@ -215,7 +215,7 @@ pub(super) fn check_state(
         hints: metrics.hint_counts(world),
         operations: metrics.sums(),
     };
-    let mut report = check.run(goes_on)?;
+    let mut report = check.run(should_continue)?;
 
     if let Some(outside) = outside {
         outside.check(&WorldView::new(world, checkers, metrics), &mut report);

@@ -91,6 +91,7 @@ impl Cluster {
         self.step()
     }
 
+    /// Like [`Cluster::step_until_stop`], but only for an event that is due by `deadline`.
     fn step_before(&mut self, deadline: Time) -> bool {
         self.world.queue.has_event_by(deadline) && self.step_until_stop()
     }
@@ -210,10 +211,10 @@ impl Cluster {
     /// A real disk has failed meanwhile, so `close` cannot fsync its WAL.
     #[doc(hidden)]
     pub fn shut_down(&mut self) -> Result<(), Error> {
-        let healthy = self
-            .world
-            .hosts
-            .ids_where(|id, _| self.world.is_responsive(id) && self.world.hosts.is_readable(id));
+        let world = &self.world;
+        let healthy_nodes =
+            world.hosts.ids_where(|id, _| world.is_responsive(id) && world.hosts.is_readable(id));
+
         let deadline = self.world.now + MAX_WAIT;
         self.workload.end_arrivals(&mut self.world);
         while self.has_unfinished_work() && self.world.now < deadline && !self.is_interrupted() {
@@ -223,12 +224,12 @@ impl Cluster {
         // Injected faults end with the session. They must not keep the real files from being
         // synced.
         self.heal(HealScope::Disk);
-        for store in healthy.iter().filter_map(|id| self.world.hosts.store(*id)) {
+        for store in healthy_nodes.iter().filter_map(|id| self.world.hosts.store(*id)) {
             // A failed compaction leaves the log as it was, or stops it.
             let _ = store.finish_compactions(|| self.is_interrupted());
         }
 
-        for id in healthy {
+        for id in healthy_nodes {
             // A log on a full disk has synced what it acknowledged.
             if self.world.hosts.has_real_disk_failure(id)
                 && let Some(error) = self.world.hosts.wal_error(id)
@@ -240,19 +241,25 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns true while clients, operations, deliverable hints or a ring change are left.
     fn has_unfinished_work(&self) -> bool {
         let world = &self.world;
-        let mut running = world.hosts.processes().filter(|(id, _)| world.is_responsive(*id));
-        let has_work = running.any(|(id, process)| {
-            let can_take = |to| {
-                world.is_responsive(to)
-                    && world.hosts.is_readable(to)
-                    && !world.network.are_partitioned(id, to)
+        for (id, process) in world.hosts.processes() {
+            if !world.is_responsive(id) {
+                continue;
+            }
+            let can_take_hint = |target| {
+                world.is_responsive(target)
+                    && world.hosts.is_readable(target)
+                    && !world.network.are_partitioned(id, target)
             };
-            process.node.operations().next().is_some()
-                || process.node.hints().targets().any(can_take)
-        });
+            let has_operations = process.node.operations().next().is_some();
+            if has_operations || process.node.hints().targets().any(can_take_hint) {
+                return true;
+            }
+        }
+
         let is_changing = !self.changes.is_idle() && self.changes.blocked(world).is_none();
-        has_work || is_changing || self.workload.is_running() || !world.clients.open.is_empty()
+        is_changing || self.workload.is_running() || !world.clients.open.is_empty()
     }
 }

@@ -100,7 +100,10 @@ impl<'a> WorldView<'a> {
     /// Returns lower and upper bounds on the clock offsets since `start`, in microseconds.
     pub fn skew_since(&self, start: Time) -> (i64, i64) {
         let faults = self.faults;
-        if faults.clocks_right_since() <= start { (0, 0) } else { faults.skew_range }
+        if faults.clocks_right_since() <= start {
+            return (0, 0);
+        }
+        (faults.lowest_skew, faults.highest_skew)
     }
 
     /// Returns the time after which clock skew no longer affects version order.

@@ -197,6 +197,7 @@ impl WorkloadState {
             None => Key::new(key),
         };
 
+        // Choose a random coordinator among the nodes that can serve.
         let mut serving = world.hosts.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !world.is_known_to_hang(*node));
         let index = clients.rng.below(serving.len().max(1) as u64) as usize;
@@ -207,6 +208,7 @@ impl WorkloadState {
             Some(node) => world.network.round_trip(node, &mut clients.rng),
             None => Duration::ZERO,
         };
+
         let via = node.map(|node| world.hosts.label(node));
         let options = RequestOptions {
             level: clients.workload.options.level,
@@ -232,13 +234,10 @@ impl WorkloadState {
             Ok(id) => {
                 clients.waiting.insert(id, attempt);
             }
-            Err(error) => clients.on_answer(
-                world,
-                observers,
-                attempt.request,
-                Err(&error),
-                (world.now, PAUSE_AFTER_REFUSAL),
-            ),
+            Err(error) => {
+                let attempt = Attempt { travel: PAUSE_AFTER_REFUSAL, ..attempt };
+                clients.on_answer(world, observers, attempt, Err(&error), world.now);
+            }
         }
     }
 
@@ -252,9 +251,7 @@ impl WorkloadState {
         took: Duration,
     ) -> bool {
         let Some(clients) = &mut self.running else { return false };
-        let Some(Attempt { request, travel }) = clients.waiting.remove(&id) else {
-            return false;
-        };
+        let Some(attempt) = clients.waiting.remove(&id) else { return false };
 
         if let Ok(OpReport::Read(report)) = answer {
             if report.missed.is_some() {
@@ -268,7 +265,7 @@ impl WorkloadState {
         }
 
         let began = world.now - took;
-        clients.on_answer(world, observers, request, answer.as_ref(), (began, travel));
+        clients.on_answer(world, observers, attempt, answer.as_ref(), began);
         observers.history.on_answer(id, answer, world.now);
         self.end_if_idle(world, observers);
         true
@@ -351,9 +348,11 @@ impl WorkDone {
     }
 
     /// Returns the node that has worked the most since then; among equals, the one with the longest
-    /// queue.
+    /// queue. Returns `None` if the nodes have no capacity limit.
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
+
+        // `max_by_key` takes the last of equal nodes, so the order is reversed to get the first.
         let work = world.hosts.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
             (host.queue.busy_time(world.now) - before, host)
@@ -410,25 +409,27 @@ impl SimulatedClients {
         &mut self,
         world: &mut World,
         observers: &mut Observers,
-        request: WorkloadRequest,
+        Attempt { request, travel }: Attempt,
         answer: Result<&OpReport, &Error>,
-        (began, travel): (Time, Duration),
+        began: Time,
     ) {
         // Some time must pass, or the clients would keep the clock from ever moving.
-        let back = world.now + travel.max(Duration::from_micros(1));
+        let answered_at = world.now + travel.max(Duration::from_micros(1));
         let elapsed = (world.now + travel).since(self.workload.started);
         let status = request.status_after(answer);
         let next = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
-        if let (None, Some(recorder)) = (&next, &mut observers.recorder) {
+        if next.is_none()
+            && let Some(recorder) = &mut observers.recorder
+        {
             recorder.count_request(world, status);
         }
 
         // Only a closed loop sends a new request after an answer. Any load may retry.
         match (next, self.workload.options.load) {
-            (Some((request, wait)), _) => self.schedule(world, back + wait, Some(request)),
+            (Some((request, wait)), _) => self.schedule(world, answered_at + wait, Some(request)),
             (None, Load::Clients(clients)) => {
-                let paced = began + PACE * clients as u64;
-                self.schedule(world, back.max(paced), None);
+                let paced_at = began + PACE * clients as u64;
+                self.schedule(world, answered_at.max(paced_at), None);
             }
             (None, Load::Rate(_)) => {}
         }

@@ -47,8 +47,8 @@ use self::network::Network;
 use self::queue::EventQueue;
 use crate::api::{Error, QueueCounts};
 
-/// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two
-/// kinds.
+/// How far the monotonic clocks are ahead of virtual time. The offset exposes a node that confuses
+/// its monotonic clock with its wall clock.
 pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 
 /// The state of a cluster at one moment.
@@ -80,14 +80,14 @@ pub(crate) struct World {
     pub(crate) ready_term: u64,
     /// The number of terms in which a leader was elected.
     pub(crate) terms_led: u64,
-    /// The nodes that have won any of these. No other node can lead.
+    /// The nodes that have ever won an election. No other node can lead.
     pub(crate) ever_elected: BTreeSet<NodeId>,
     pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
     pub(crate) streams: RngStreams,
     /// The number of the last message that a node has sent.
     pub(crate) last_message: u64,
-    /// The fates of queued requests, without those that are still queued.
+    /// Counts the requests that have reached a queue, by outcome. Its `queued` stays 0.
     queue_counts: QueueCounts,
     /// Draws the service times of requests.
     service_rng: Rng,
@@ -155,9 +155,8 @@ impl World {
     /// Returns true if a node is up, has the newest topology, and has nothing to hand over or
     /// restore.
     pub(crate) fn is_settled(&self, id: NodeId) -> bool {
-        let Some(replica) = self.hosts.process(id).map(|process| process.replica()) else {
-            return false;
-        };
+        let Some(process) = self.hosts.process(id) else { return false };
+        let replica = process.replica();
         let condition = replica.condition();
         !condition.has_foreign_data
             && !condition.recovering

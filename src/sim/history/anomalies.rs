@@ -73,22 +73,22 @@ impl Anomalies {
     ) -> Option<Evidence> {
         // Do not fall back to an earlier read if the last one failed: it may merely have been
         // stale.
-        let tries =
-            operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
-        let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
-        let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
+        let reads =
+            operations.iter().enumerate().filter(|(_, op)| matches!(op.action, Action::Read(_)));
+        let last_index = reads.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
+        let last_read = accesses.iter().find(|access| Some(access.index) == last_index);
         if last_read.is_none() {
             self.unread_keys += 1;
         }
 
-        let mut found = match counter::findings(accesses, last_read) {
-            Some(found) => found,
-            // Such an increment may have written any number, so the origin of a value is never
-            // certain.
+        let mut findings = match counter::findings(accesses, last_read) {
+            Some(findings) => findings,
+            // An indeterminate increment may have written any number, so the origin of a value is
+            // never certain.
             None if accesses.iter().any(Access::has_unknown_sum) => KeyFindings::default(),
             None => register_findings(accesses, last_read),
         };
-        for (read, newer) in &found.stale {
+        for (read, newer) in &findings.stale {
             self.stale_reads += 1;
             let staleness = operations[*read].start.since(operations[*newer].end);
             self.max_staleness = self.max_staleness.max(Some(staleness));
@@ -96,18 +96,20 @@ impl Anomalies {
 
         // Initial values are accesses too, but no client has written them.
         let is_write = |index: &usize| operations[*index].action.is_write();
-        found.lost.retain(is_write);
-        let lost = found.lost.len() as u64;
-        let checked = lost + found.kept.into_iter().filter(is_write).count() as u64;
+        findings.lost.retain(is_write);
+        let lost = findings.lost.len() as u64;
+        let checked = lost + findings.kept.into_iter().filter(is_write).count() as u64;
         let writes = || accesses.iter().filter(|access| is_write(&access.index));
+        let acknowledged = writes().filter(|write| write.is_done()).count() as u64;
+
         self.lost_writes += lost;
-        self.vanished_values += found.vanished;
-        self.unchecked_writes += writes().filter(|write| write.is_done()).count() as u64 - checked;
+        self.vanished_values += findings.vanished;
+        self.unchecked_writes += acknowledged - checked;
         if writes().count() == 1 {
             self.sole_writes += checked;
             self.lost_sole_writes += lost;
         }
-        found.evidence
+        findings.evidence
     }
 }
 
@@ -124,46 +126,49 @@ struct KeyFindings {
     evidence: Option<Evidence>,
 }
 
+/// Returns the anomalies of a key that is not a counter.
 fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFindings {
     let done_writes = DoneWrites::new(accesses);
     let writes = WritesByValue::new(accesses);
     let reads = reads_with_origins(accesses, &writes);
 
     // A read is wrong if no write could have stored its value, or if the value was replaced.
-    let mut found = KeyFindings::default();
-    let mut wrong = Vec::new();
+    let mut findings = KeyFindings::default();
+    let mut wrong_reads = Vec::new();
     for Read { access, stored_by, .. } in &reads {
         let Some(stored_by) = *stored_by else {
-            wrong.push(vec![*access]);
+            wrong_reads.push(vec![*access]);
             continue;
         };
         if let Some(newer) = done_writes.first_after(stored_by)
             && newer.end < access.start
         {
-            found.stale.push((access.index, newer.index));
-            wrong.push(vec![*access, *newer]);
+            findings.stale.push((access.index, newer.index));
+            wrong_reads.push(vec![*access, *newer]);
         }
     }
 
-    // The last read shows which writes are lost, and which one is kept.
+    // The last read shows which writes are lost: those that began after its value was stored.
     if let Some(last) = reads.iter().find(|read| Some(&read.access) == last_read)
         && let Some(stored_by) = last.stored_by
     {
         let is_newer = |write: &&Access| write.start > stored_by;
         let acknowledged = done_writes.before(last.access.start);
-        found.lost.extend(acknowledged.iter().filter(is_newer).map(|write| write.index));
+        findings.lost.extend(acknowledged.iter().filter(is_newer).map(|write| write.index));
 
+        // The last write that could have stored the value counts as kept.
         let origin =
             writes.with_value(last.value).iter().rfind(|write| write.start <= last.access.end);
         if let Some(origin) = origin
             && origin.is_done()
         {
-            found.kept.push(origin.index);
+            findings.kept.push(origin.index);
         }
 
+        // Look for vanished values among those that earlier reads returned.
         let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
-        let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
-        for value in seen {
+        let earlier_values: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
+        for value in earlier_values {
             if value == ValueId::Nil || value == last.value {
                 continue;
             }
@@ -171,18 +176,18 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
             if let Some(first_write) = writes.with_value(value).first()
                 && is_newer(&first_write)
             {
-                found.vanished += 1;
+                findings.vanished += 1;
             }
         }
     }
 
-    let first_wrong = wrong.into_iter().min_by_key(|accesses| accesses[0].start);
-    found.evidence = match first_wrong {
+    let first_wrong = wrong_reads.into_iter().min_by_key(|accesses| accesses[0].start);
+    findings.evidence = match first_wrong {
         Some(accesses) => Some(Evidence::WrongRead(accesses)),
-        None if found.vanished > 0 => Some(Evidence::WrongRead(Vec::new())),
+        None if findings.vanished > 0 => Some(Evidence::WrongRead(Vec::new())),
         None => None,
     };
-    found
+    findings
 }
 
 /// A read, and the origin of its value.
@@ -194,15 +199,19 @@ struct Read {
     stored_by: Option<u64>,
 }
 
+/// Returns the plain reads of a key, each with the latest tick by which its value can have been
+/// stored.
 fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> {
     let mut by_value: BTreeMap<ValueId, Vec<Access>> = BTreeMap::new();
     for access in accesses {
-        if let (Some(value), None) = (access.reads, access.writes) {
+        if let Some(value) = access.reads
+            && access.writes.is_none()
+        {
             by_value.entry(value).or_default().push(*access);
         }
     }
 
-    let mut all = Vec::new();
+    let mut all_reads = Vec::new();
     for (value, reads) in by_value {
         let writes = writes.with_value(value);
         let mut latest_ends = running_max(writes.iter().map(|write| write.end));
@@ -211,21 +220,22 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
         if let [end] = &mut latest_ends[..]
             && value != ValueId::Nil
         {
-            let seen = reads.iter().map(|read| read.end).filter(|seen| *seen >= writes[0].start);
-            *end = seen.fold(*end, u64::min);
+            for read in reads.iter().filter(|read| read.end >= writes[0].start) {
+                *end = read.end.min(*end);
+            }
         }
 
         for access in reads {
-            let begun = writes.partition_point(|write| write.start <= access.end);
-            let stored_by = match latest_ends[..begun].last() {
+            let begun_count = writes.partition_point(|write| write.start <= access.end);
+            let stored_by = match latest_ends[..begun_count].last() {
                 Some(&end) => Some(end),
                 None if value == ValueId::Nil => Some(0),
                 None => None,
             };
-            all.push(Read { access, value, stored_by });
+            all_reads.push(Read { access, value, stored_by });
         }
     }
-    all
+    all_reads
 }
 
 #[cfg(test)]

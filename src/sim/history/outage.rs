@@ -29,17 +29,18 @@ pub(super) fn longest_outage(
     history: &[RecordedOp],
     is_of_kind: fn(&Action) -> bool,
 ) -> Option<Outage> {
-    let mut by_end: Vec<_> = history.iter().filter(|it| is_of_kind(&it.action)).collect();
+    let mut by_end: Vec<_> = history.iter().filter(|op| is_of_kind(&op.action)).collect();
     by_end.retain(|operation| operation.outcome == OpStatus::Ok || operation.is_unavailable);
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
-    // `None` stands for all keys. It sorts first, and so wins a tie.
+    // Split the operations by key, and by the number of calm periods before them. The key `None`
+    // stands for all keys. It sorts first, and so wins a tie.
     let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
     for operation in by_end {
-        let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
+        let calm_count = calm_ends.partition_point(|end| *end <= operation.start);
         for key in [None, Some(&operation.key)] {
-            parts.entry((key, calm_times)).or_default().push(operation);
+            parts.entry((key, calm_count)).or_default().push(operation);
         }
     }
 
@@ -58,9 +59,9 @@ pub(super) fn longest_outage(
 /// Returns the start of each `measured` failure that ends a calm period.
 fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     let mut successes: Vec<_> =
-        history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end).collect();
+        history.iter().filter(|op| op.outcome == OpStatus::Ok).map(|op| op.end).collect();
     successes.sort_unstable();
-    let mut failures: Vec<_> = measured.iter().filter(|it| it.outcome != OpStatus::Ok).collect();
+    let mut failures: Vec<_> = measured.iter().filter(|op| op.outcome != OpStatus::Ok).collect();
     failures.sort_by_key(|failure| failure.start);
 
     let mut ends = Vec::new();
@@ -69,6 +70,7 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
         if let Some(from) = failing_until
             && failure.start.since(from) >= MIN_CALM
         {
+            // The gap between the failures is calm only if a request succeeded in it.
             let next_success = successes.get(successes.partition_point(|success| *success <= from));
             if next_success.is_some_and(|success| *success < failure.start) {
                 ends.push(failure.start);
@@ -101,7 +103,7 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
             Some(start) => start.min(last.start),
             None => last.start,
         };
-        let first_request = failures.iter().map(|it| it.start).fold(waiting_since, Moment::min);
+        let first_request = failures.iter().map(|op| op.start).fold(waiting_since, Moment::min);
         earliest_start = Some(first_request);
 
         let Some(until) = outage_end(failures, last, waiting_since) else { continue };

@@ -25,8 +25,8 @@ use super::search::{Budget, Decision, decide};
 pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
     let key = KeyAccesses::new(accesses);
     let mut budget = Budget::for_accesses(accesses.len());
-    let is_enough = fails(&with_sources(&suspects, &key), &mut budget);
-    let chosen = if is_enough { suspects } else { accesses.to_vec() };
+    let suspects_fail = fails(&with_sources(&suspects, &key), &mut budget);
+    let chosen = if suspects_fail { suspects } else { accesses.to_vec() };
     shrink(chosen, &key, &mut budget).iter().map(|access| access.index).collect()
 }
 
@@ -50,16 +50,18 @@ impl KeyAccesses<'_> {
 fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Vec<Access> {
     chosen.sort_by_key(|access| access.start);
     let mut proof = with_sources(&chosen, key);
-    let mut run = chosen.len();
-    while run > 1 {
-        run = run.min(chosen.len()).div_ceil(2);
+
+    // Try to remove halves, then quarters, and so on down to single accesses.
+    let mut run_length = chosen.len();
+    while run_length > 1 {
+        run_length = run_length.min(chosen.len()).div_ceil(2);
         // Remove from the end, to keep the earliest violation.
-        for first in (0..chosen.len()).step_by(run).rev() {
+        for first in (0..chosen.len()).step_by(run_length).rev() {
             if budget.0 == 0 {
                 return proof;
             }
 
-            let end = chosen.len().min(first + run);
+            let end = chosen.len().min(first + run_length);
             let rest = [&chosen[..first], &chosen[end..]].concat();
             let attempt = with_sources(&rest, key);
             // Removing a write can turn many older ones into sources, which enlarges the proof.
@@ -75,18 +77,20 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
 /// Returns true if `accesses` are certain not to be linearizable.
 fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
     // One hard attempt must not exhaust the whole budget.
-    let allowed = budget.0 / ATTEMPT_SHARE;
-    let mut attempt = Budget(allowed);
-    let decision = decide(accesses, &mut attempt);
-    budget.0 = budget.0.saturating_sub(allowed - attempt.0 + ACCESS_COST * accesses.len());
+    let allowance = budget.0 / ATTEMPT_SHARE;
+    let mut attempt_budget = Budget(allowance);
+    let decision = decide(accesses, &mut attempt_budget);
+
+    let search_cost = allowance - attempt_budget.0;
+    budget.spend(search_cost + ACCESS_COST * accesses.len());
     decision == Decision::NotLinearizable
 }
 
 /// Returns the `chosen` accesses and their sources. A source counts as a plain write, whatever it
 /// has read.
 fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
-    let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
-    let mut all = chosen.to_vec();
+    let chosen_indices: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
+    let mut proof = chosen.to_vec();
 
     let last_end =
         chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
@@ -94,16 +98,16 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
         // An indeterminate increment may have read any number, so every earlier write is a source.
         for access in key.all {
             let is_write = access.writes.is_some() || access.adds.is_some();
-            if is_write && access.start <= last_end && !is_chosen.contains(&access.index) {
-                all.push(as_source(access));
+            if is_write && access.start <= last_end && !chosen_indices.contains(&access.index) {
+                proof.push(as_source(access));
             }
         }
-        return all;
+        return proof;
     }
 
-    let chosen_writes = DoneWrites::new(chosen);
     // A read can see a write that starts before the read ends, and that no chosen write has
-    // replaced when it starts.
+    // replaced when it starts. These two ticks bound the read's *window*.
+    let chosen_writes = DoneWrites::new(chosen);
     let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
     for access in chosen {
         for value in access.found() {
@@ -117,14 +121,15 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
         for write in key.writes.with_value(value) {
-            let opened = windows.partition_point(|(from, _)| *from <= write.end);
-            let is_source = latest_ends[..opened].last().is_some_and(|end| write.start <= *end);
-            if is_source && !is_chosen.contains(&write.index) {
-                all.push(as_source(write));
+            // Of the windows that open before the write ends, one must close after it starts.
+            let open_count = windows.partition_point(|(from, _)| *from <= write.end);
+            let is_source = latest_ends[..open_count].last().is_some_and(|end| write.start <= *end);
+            if is_source && !chosen_indices.contains(&write.index) {
+                proof.push(as_source(write));
             }
         }
     }
-    all
+    proof
 }
 
 /// Returns `write` without its condition. Only an indeterminate increment keeps its amount, because

@@ -22,10 +22,11 @@ use crate::api::{AnomalyCounts, Error, ErrorCode, KeyAction, OpReport};
 pub struct HistoryRecorder {
     operations: Vec<RecordedOp>,
     faults: Vec<HistoryFault>,
-    nodes: NodeNames,
+    node_names: NodeNames,
+    /// The latest moment of the history.
     last: Option<Moment>,
-    /// The idle clients, and the total number of clients.
-    idle: BTreeSet<u64>,
+    idle_clients: BTreeSet<u64>,
+    /// The number of clients so far, including the retired ones.
     clients: u64,
     /// Interned keys. Sharing them makes a pass over a long history much faster.
     keys: KeyMap<Value>,
@@ -89,16 +90,16 @@ impl HistoryRecorder {
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
         // Keep counting ticks, so that an old ticket cannot match a new request.
-        let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
         let new = HistoryRecorder {
             last: self.last,
             clients: self.clients,
             faults,
             begins_late: true,
-            ..new
+            ..HistoryRecorder::new(self.max_bytes, self.ownership.clone())
         };
-
         let old = std::mem::replace(self, new);
+
+        // The indeterminate writes begin again, at the start of the new history.
         let now = old.last.map(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
             if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
@@ -130,6 +131,8 @@ impl HistoryRecorder {
         if self.is_full() {
             return None;
         }
+
+        // A history cannot express a transaction, so it only notes the keys to leave out.
         if let KeyAction::Transaction(transaction) = action {
             for key in transaction.writes.keys() {
                 if self.inexpressible.insert(key.bytes().into()) {
@@ -147,48 +150,62 @@ impl HistoryRecorder {
             self.inexpressible.insert(key.clone());
         }
 
-        let action = match action {
-            KeyAction::Get => Action::Read(None),
-            KeyAction::Delete => Action::Write(None),
-            KeyAction::Put(value) => Action::Write(Some(value.clone())),
-            KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent }) => {
-                Action::CompareAndSet { expected: None, new: value.clone() }
-            }
-            KeyAction::Change(KeyChange::Write {
-                value,
-                condition: Condition::Value(expected),
-            }) => Action::CompareAndSet { expected: Some(expected.clone()), new: value.clone() },
-            KeyAction::Change(KeyChange::Write {
-                value,
-                condition: Condition::Version(expected),
-            }) => {
-                self.expected_versions.insert(self.operations.len(), *expected);
-                Action::CompareAndSet { expected: None, new: value.clone() }
-            }
-            KeyAction::Change(KeyChange::Increment(by)) => Action::Increment { by: *by, sum: None },
-            KeyAction::Change(_) | KeyAction::Transaction(_) => {
+        let action = match self.convert_action(action) {
+            Some(action) => action,
+            None => {
                 self.inexpressible.insert(key.clone());
                 Action::Write(None)
             }
         };
 
-        let client = self.idle.pop_first().unwrap_or(self.clients);
-        self.clients = self.clients.max(client + 1);
+        let client = match self.idle_clients.pop_first() {
+            Some(client) => client,
+            None => {
+                self.clients += 1;
+                self.clients - 1
+            }
+        };
+
+        // Until it is answered, an operation is indeterminate and ends at its start.
         let start = self.next_moment(now);
         let ticket = Ticket { index: self.operations.len(), tick: start.tick };
-        let outcome = OpStatus::Indeterminate;
         self.push(RecordedOp {
             client,
             node: None,
             key,
             action,
-            outcome,
+            outcome: OpStatus::Indeterminate,
             is_unavailable: false,
             start,
             end: start,
             line: 0,
         });
         Some(ticket)
+    }
+
+    /// Converts the action of the operation that is recorded next. Returns `None` if a history
+    /// cannot express it.
+    fn convert_action(&mut self, action: &KeyAction) -> Option<Action> {
+        Some(match action {
+            KeyAction::Get => Action::Read(None),
+            KeyAction::Delete => Action::Write(None),
+            KeyAction::Put(value) => Action::Write(Some(value.clone())),
+            KeyAction::Change(KeyChange::Write { value, condition }) => {
+                let expected = match condition {
+                    Condition::Absent => None,
+                    Condition::Value(value) => Some(value.clone()),
+                    // `replace_versions` fills in the value later.
+                    Condition::Version(version) => {
+                        self.expected_versions.insert(self.operations.len(), *version);
+                        None
+                    }
+                    Condition::Present => return None,
+                };
+                Action::CompareAndSet { expected, new: value.clone() }
+            }
+            KeyAction::Change(KeyChange::Increment(by)) => Action::Increment { by: *by, sum: None },
+            KeyAction::Transaction(_) => return None,
+        })
     }
 
     fn push(&mut self, operation: RecordedOp) {
@@ -207,7 +224,8 @@ impl HistoryRecorder {
     fn unanswered(&self, ticket: Option<Ticket>) -> Option<usize> {
         let Ticket { index, tick } = ticket?;
         let operation = self.operations.get(index)?;
-        (operation.start.tick == tick && operation.end == operation.start).then_some(index)
+        let has_ended = operation.end != operation.start;
+        if operation.start.tick == tick && !has_ended { Some(index) } else { None }
     }
 
     /// Records the response to a request. Call it after the response arrives.
@@ -222,6 +240,7 @@ impl HistoryRecorder {
         let operation = &mut self.operations[index];
         operation.end = end;
         operation.is_unavailable = answer.is_err_and(|error| !is_about_request(error));
+
         match answer {
             Ok(OpReport::Read(read)) => {
                 self.bytes += read.value.as_ref().map_or(0, |value| value.len());
@@ -243,17 +262,22 @@ impl HistoryRecorder {
             Ok(OpReport::Committed(_)) => operation.outcome = OpStatus::Ok,
             // A failed condition counts as a read.
             Err(Error::ConditionFailed { found, .. }) => {
-                self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
+                let (value, version) = match found {
+                    Some((value, version)) => (Some(value.clone()), *version),
+                    None => (None, Version::ZERO),
+                };
+                self.bytes += value.as_ref().map_or(0, |value| value.len());
                 operation.outcome = OpStatus::Ok;
-                operation.action = Action::Read(found.clone().map(|(value, _)| value));
-                self.versions[index] =
-                    found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
+                operation.action = Action::Read(value);
+                self.versions[index] = version;
                 self.expected_versions.remove(&index);
             }
             Err(error) if OpStatus::from_error(error) == OpStatus::Indeterminate => return,
             Err(_) => operation.outcome = OpStatus::Failed,
         }
-        self.idle.insert(operation.client);
+
+        // Only a definite outcome frees the client.
+        self.idle_clients.insert(operation.client);
     }
 
     /// Returns the keys of the operations, in byte order.
@@ -301,18 +325,20 @@ impl HistoryRecorder {
             }
         }
 
-        let mut unknown = Vec::new();
+        let mut unknown_keys = Vec::new();
         for (index, version) in &self.expected_versions {
             let operation = &mut operations[*index];
             let value = values.get(&(&self.operations[*index].key, *version));
-            match (value, &mut operation.action) {
-                (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
-                // A failed write had no effect, so its condition does not matter.
-                _ if operation.outcome == OpStatus::Failed => {}
-                _ => unknown.push(operation.key.clone()),
+            if let Some(value) = value
+                && let Action::CompareAndSet { expected, .. } = &mut operation.action
+            {
+                expected.clone_from(value);
+            } else if operation.outcome != OpStatus::Failed {
+                // Only a write that may have had an effect needs its condition.
+                unknown_keys.push(operation.key.clone());
             }
         }
-        unknown
+        unknown_keys
     }
 
     /// Makes unanswered operations end last, and assigns line numbers.
@@ -320,12 +346,13 @@ impl HistoryRecorder {
         let Some(last) = self.last else { return };
         for operation in operations.iter_mut() {
             if operation.end == operation.start {
+                // Adding the start gives each a tick of its own.
                 operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
             }
         }
 
         let mut ticks: Vec<u64> =
-            operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+            operations.iter().flat_map(|op| [op.start.tick, op.end.tick]).collect();
         // The start and the end of a fault take a line too.
         for fault in &self.faults {
             ticks.push(fault.from.tick);
@@ -338,9 +365,9 @@ impl HistoryRecorder {
     }
 
     /// Records the node that a request was sent to. Call it before [`HistoryRecorder::end`].
-    pub fn note_node(&mut self, ticket: Option<Ticket>, node: &str) {
+    pub fn note_node(&mut self, ticket: Option<Ticket>, name: &str) {
         if let Some(index) = self.unanswered(ticket) {
-            self.operations[index].node = Some(self.nodes.share(node));
+            self.operations[index].node = Some(self.node_names.share(name));
         }
     }
 

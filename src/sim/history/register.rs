@@ -64,7 +64,8 @@ impl Access {
     /// from no value.
     pub fn found(&self) -> impl Iterator<Item = ValueId> + use<> {
         let is_from_zero = self.adds.is_some() && self.reads == Some(ValueId::Number(0));
-        self.reads.into_iter().chain(is_from_zero.then_some(ValueId::Nil))
+        let alternative = if is_from_zero { Some(ValueId::Nil) } else { None };
+        self.reads.into_iter().chain(alternative)
     }
 
     /// Returns the key's value after the access, or `None` if the access cannot apply to `value`.
@@ -83,39 +84,59 @@ impl Access {
 pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
     let has_increments =
         operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
-    let mut ids: HashMap<&Value, u32> = HashMap::new();
-    let mut id_of = |value| {
-        let Some(value): Option<&Value> = value else { return Some(ValueId::Nil) };
-        if has_increments && let Some(number) = parse_integer(value) {
-            return Some(ValueId::Number(number));
-        }
-        let next = ids.len() as u32;
-        Some(ValueId::Other(*ids.entry(value).or_insert(next)))
-    };
+    let mut ids = ValueIds { has_increments, indices: HashMap::new() };
 
     let mut accesses = Vec::with_capacity(operations.len());
     for (index, operation) in operations.iter().enumerate() {
-        let end = match (operation.outcome, &operation.action) {
-            (OpStatus::Ok, _) => operation.end.tick,
-            (OpStatus::Failed, _) | (OpStatus::Indeterminate, Action::Read(_)) => continue,
-            (OpStatus::Indeterminate, _) => NEVER,
+        let end = match operation.outcome {
+            OpStatus::Ok => operation.end.tick,
+            OpStatus::Failed => continue,
+            OpStatus::Indeterminate if matches!(operation.action, Action::Read(_)) => continue,
+            OpStatus::Indeterminate => NEVER,
         };
-        let (reads, writes, adds) = match &operation.action {
-            Action::Read(value) => (id_of(value.as_ref()), None, None),
-            Action::Write(value) | Action::Initial(value) => (None, id_of(value.as_ref()), None),
+
+        let start = operation.start.tick;
+        let mut access = Access { reads: None, writes: None, adds: None, start, end, index };
+        match &operation.action {
+            Action::Read(value) => access.reads = Some(ids.id_of(value)),
+            Action::Write(value) | Action::Initial(value) => access.writes = Some(ids.id_of(value)),
             Action::CompareAndSet { expected, new } => {
-                (id_of(expected.as_ref()), id_of(new.as_ref()), None)
+                access.reads = Some(ids.id_of(expected));
+                access.writes = Some(ids.id_of(new));
             }
             &Action::Increment { by, sum } => {
-                let sum = if end == NEVER { None } else { sum };
-                // If this wraps, the increment overflows, and so can never take effect.
-                let before = sum.map(|sum| sum.wrapping_sub(by));
-                (before.map(ValueId::Number), sum.map(ValueId::Number), Some(by))
+                access.adds = Some(by);
+                if access.is_done()
+                    && let Some(sum) = sum
+                {
+                    // If this wraps, the increment overflows, and so can never take effect.
+                    access.reads = Some(ValueId::Number(sum.wrapping_sub(by)));
+                    access.writes = Some(ValueId::Number(sum));
+                }
             }
-        };
-        accesses.push(Access { reads, writes, adds, start: operation.start.tick, end, index });
+        }
+        accesses.push(access);
     }
     accesses
+}
+
+/// Assigns ids to the values of one key.
+struct ValueIds<'a> {
+    has_increments: bool,
+    indices: HashMap<&'a Value, u32>,
+}
+
+impl<'a> ValueIds<'a> {
+    fn id_of(&mut self, value: &'a Option<Value>) -> ValueId {
+        let Some(value) = value else { return ValueId::Nil };
+        if self.has_increments
+            && let Some(number) = parse_integer(value)
+        {
+            return ValueId::Number(number);
+        }
+        let next_index = self.indices.len() as u32;
+        ValueId::Other(*self.indices.entry(value).or_insert(next_index))
+    }
 }
 
 /// The writes of each value, sorted by start.

@@ -39,7 +39,7 @@ impl Budget {
         Budget(BASE_BUDGET + BUDGET_PER_ACCESS * accesses)
     }
 
-    fn spend(&mut self, units: usize) {
+    pub fn spend(&mut self, units: usize) {
         self.0 = self.0.saturating_sub(units);
     }
 }
@@ -120,7 +120,8 @@ impl Search {
         let mut first = State { position, used: Vec::new() };
         self.admit(&mut first.position);
 
-        let mut seen: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
+        // For each position, the sets of indeterminate writes with which it was reached.
+        let mut visited: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
         // The DFS stack: each state with its untried steps.
         let mut path: Vec<(State, Vec<Step>)> = Vec::new();
         let mut next = Some(first);
@@ -132,12 +133,13 @@ impl Search {
                 return Decision::Undecided;
             }
 
-            let earlier = seen.entry(state.position.clone()).or_default();
-            budget.spend(
-                STATE_COST + state.position.open.len() + state.used.len() * (1 + earlier.len()),
-            );
-            if !earlier.iter().any(|used| is_subset(used, &state.used)) {
-                earlier.push(state.used.clone());
+            let visits = visited.entry(state.position.clone()).or_default();
+            let comparison_cost = state.used.len() * (1 + visits.len());
+            budget.spend(STATE_COST + state.position.open.len() + comparison_cost);
+
+            let is_redundant = visits.iter().any(|used| is_subset(used, &state.used));
+            if !is_redundant {
+                visits.push(state.used.clone());
                 let steps = self.steps(&state, budget);
                 path.push((state, steps));
             }
@@ -160,14 +162,16 @@ impl Search {
     /// Returns the steps that are possible in `state`, the most promising last.
     fn steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
-        let matches = |place: &usize| self.done[*place].apply(*value).is_some();
+        let matches = |index: &usize| self.done[*index].apply(*value).is_some();
         let mut possible: Vec<usize> = open.iter().copied().filter(matches).collect();
-        if let Some(&read) = possible.iter().find(|place| self.done[**place].writes.is_none()) {
+
+        // A matching read is taken at once, and no alternative is tried.
+        if let Some(&read) = possible.iter().find(|index| self.done[**index].writes.is_none()) {
             return vec![Step::Done(read)];
         }
 
         // The access that ends first is the most urgent. Indeterminate writes are the last resort.
-        possible.sort_by_key(|place| std::cmp::Reverse(self.done[*place].end));
+        possible.sort_by_key(|index| std::cmp::Reverse(self.done[*index].end));
         let mut steps = self.indeterminate_steps(state, budget);
         steps.extend(possible.into_iter().map(Step::Done));
         steps
@@ -178,28 +182,30 @@ impl Search {
     fn indeterminate_steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
         let deadline = self.deadline(open);
-        let mut needed: Vec<ValueId> =
-            open.iter().flat_map(|place| self.done[*place].found()).collect();
-        let mut considered = BTreeSet::from([*value]);
+        let mut needed_values: Vec<ValueId> =
+            open.iter().flat_map(|index| self.done[*index].found()).collect();
 
         // Returns the earliest unused one of some equivalent writes, if it can be next.
-        let mut next_of = |alike: &[Access]| {
+        let mut next_unused = |equivalents: &[Access]| {
             // The used ones are always the earliest.
-            let unused =
-                alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
+            let used_count =
+                equivalents.partition_point(|write| state.used.binary_search(&write.index).is_ok());
             budget.spend(1);
-            alike.get(unused).copied().filter(|write| write.start <= deadline)
+            equivalents.get(used_count).copied().filter(|write| write.start <= deadline)
         };
 
+        // An increment can help only if an open access needs another value than the current one.
         let mut steps = Vec::new();
-        if needed.iter().any(|needed| needed != value) {
-            let increments: Vec<_> =
-                self.increments.values().filter_map(|alike| next_of(alike)).collect();
+        if needed_values.iter().any(|needed| needed != value) {
+            let increments: Vec<_> = self
+                .increments
+                .values()
+                .filter_map(|equivalents| next_unused(equivalents))
+                .collect();
             // Increments may lead from any number to the one that is needed.
             if !increments.is_empty() {
-                needed.extend(
-                    self.indeterminate.keys().take_while(|written| written.number().is_some()),
-                );
+                let written_values = self.indeterminate.keys();
+                needed_values.extend(written_values.take_while(|value| value.number().is_some()));
             }
             for increment in &increments {
                 if let Some(writes) = increment.apply(*value) {
@@ -209,16 +215,18 @@ impl Search {
         }
 
         // Work backwards from each needed value to the writes that could store it now.
-        while let Some(writes) = needed.pop() {
-            if !considered.insert(writes) {
+        let mut visited = BTreeSet::from([*value]);
+        while let Some(writes) = needed_values.pop() {
+            if !visited.insert(writes) {
                 continue;
             }
-            for (&reads, alike) in self.indeterminate.get(&writes).into_iter().flatten() {
-                let Some(write) = next_of(alike) else { continue };
+            let Some(by_expected) = self.indeterminate.get(&writes) else { continue };
+            for (&reads, equivalents) in by_expected {
+                let Some(write) = next_unused(equivalents) else { continue };
                 match reads {
                     // Another indeterminate write may provide the value that this compare-and-set
                     // expects.
-                    Some(expected) if expected != *value => needed.push(expected),
+                    Some(expected) if expected != *value => needed_values.push(expected),
                     _ => steps.push(Step::Indeterminate { index: write.index, writes }),
                 }
             }
@@ -226,17 +234,19 @@ impl Search {
         steps
     }
 
+    /// Returns the state after `step` has taken effect.
     fn after(&self, state: &State, step: Step) -> State {
         let mut next = state.clone();
         match step {
-            Step::Done(place) => {
-                next.position.value = self.done[place].writes.unwrap_or(state.position.value);
-                next.position.open.retain(|open| *open != place);
+            Step::Done(index) => {
+                next.position.value = self.done[index].writes.unwrap_or(state.position.value);
+                next.position.open.retain(|open| *open != index);
                 self.admit(&mut next.position);
             }
             Step::Indeterminate { index, writes } => {
                 next.position.value = writes;
-                next.used.insert(state.used.partition_point(|used| *used < index), index);
+                let slot = state.used.partition_point(|used| *used < index);
+                next.used.insert(slot, index);
             }
         }
         next
@@ -256,7 +266,7 @@ impl Search {
 
     /// Returns the earliest end of the `open` accesses. An access that starts later cannot be next.
     fn deadline(&self, open: &[usize]) -> u64 {
-        open.iter().map(|place| self.done[*place].end).min().unwrap_or(NEVER)
+        open.iter().map(|index| self.done[*index].end).min().unwrap_or(NEVER)
     }
 }
 

@@ -170,11 +170,12 @@ fn prove(
 /// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes.
 /// That shows where the value came from.
 fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
-    let mut shown: BTreeSet<_> =
+    let mut explained_values: BTreeSet<_> =
         proof.iter().filter_map(|index| operations[*index].action.written()).collect();
-    for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
+    for index in proof.clone().into_iter().take(MAX_ORIGINS) {
+        let reader = operations[index];
         let Some(value) = reader.action.found() else { continue };
-        if !shown.insert(value.clone()) {
+        if !explained_values.insert(value.clone()) {
             continue;
         }
 

@@ -42,7 +42,7 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
 
     let line = |(moment, subject)| match subject {
         Subject::RecordedOp(operation) => event(moment, operation, format),
-        Subject::Nemesis(function, name) => nemesis_event(moment, function, name, format),
+        Subject::Nemesis(function, value) => nemesis_event(moment, function, value, format),
     };
     events.into_iter().map(line).collect()
 }
@@ -79,6 +79,7 @@ enum Subject<'a> {
     Nemesis(&'static str, &'a str),
 }
 
+/// Returns the line for the start or the end of an operation, whichever is at `moment`.
 fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> String {
     let kind = if moment == operation.start { "invoke" } else { operation.outcome.event_type() };
     let has_result = moment != operation.start && operation.outcome == OpStatus::Ok;
@@ -92,34 +93,42 @@ fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> Strin
         Action::CompareAndSet { expected, new } => format!("[{}, {}]", text(expected), text(new)),
     };
 
-    let (process, key) = (operation.client, literal(Some(&operation.key), format));
+    let process = operation.client;
+    let key = literal(Some(&operation.key), format);
     let time = nanoseconds(moment);
     let node = operation.node.as_ref().map(|node| literal(Some(node.as_bytes()), format));
     match format {
         HistoryFormat::Edn => {
             let what = format!(":process {process}, :type :{kind}, :f :{function}");
-            let node = node.map_or(String::new(), |node| format!(", :node {node}"));
+            let node = match node {
+                Some(name) => format!(", :node {name}"),
+                None => String::new(),
+            };
             format!("{{{what}, :key {key}, :value {value}, :time {time}{node}}}\n")
         }
         HistoryFormat::JsonLines => {
             let what = format!(r#""process":{process},"type":"{kind}","f":"{function}""#);
-            let node = node.map_or(String::new(), |node| format!(",\"node\":{node}"));
+            let node = match node {
+                Some(name) => format!(",\"node\":{name}"),
+                None => String::new(),
+            };
             format!("{{{what},\"key\":{key},\"value\":{value},\"time\":{time}{node}}}\n")
         }
     }
 }
 
-fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryFormat) -> String {
-    let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment));
+fn nemesis_event(moment: Moment, function: &str, value: &str, format: HistoryFormat) -> String {
+    let value = literal(Some(value.as_bytes()), format);
+    let time = nanoseconds(moment);
     match format {
         HistoryFormat::Edn => {
             format!(
-                "{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n"
+                "{{:process :nemesis, :type :info, :f :{function}, :value {value}, :time {time}}}\n"
             )
         }
         HistoryFormat::JsonLines => {
             let what = format!(r#""process":"nemesis","type":"info","f":"{function}""#);
-            format!("{{{what},\"value\":{name},\"time\":{time}}}\n")
+            format!("{{{what},\"value\":{value},\"time\":{time}}}\n")
         }
     }
 }
@@ -131,7 +140,10 @@ fn nanoseconds(moment: Moment) -> u128 {
 /// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.
 fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
     let Some(bytes) = bytes else {
-        return if format == HistoryFormat::Edn { "nil" } else { "null" }.to_owned();
+        return match format {
+            HistoryFormat::Edn => "nil".to_owned(),
+            HistoryFormat::JsonLines => "null".to_owned(),
+        };
     };
     // A text that begins with a quote is quoted too, or it could equal the quoted form of another
     // value.

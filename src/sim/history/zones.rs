@@ -21,7 +21,11 @@ pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
     let mut zones = BTreeMap::from([(ValueId::Nil, ValueZone::default())]);
     for write in accesses.iter().filter(|access| access.writes.is_some() || access.adds.is_some()) {
         // The check cannot handle a condition, or an increment whose sum is unknown.
-        let (None, Some(value)) = (write.reads, write.writes) else { return None };
+        if write.reads.is_some() {
+            return None;
+        }
+        let value = write.writes?;
+
         let zone = ValueZone {
             write_start: write.start,
             earliest_finish: write.end,

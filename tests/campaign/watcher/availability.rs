@@ -274,7 +274,7 @@ impl Impairments {
             add_if(world.faults.has_rotten_record(node), disk);
             add_if(world.hosts.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(world.hosts.is_recovering(node), Impairment::Recovering(node));
-            for fault in world.faults.of_node(node, world.hosts) {
+            for fault in world.faults.active_on(node, world.hosts) {
                 let impairment = match fault {
                     Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => disk,
                     Fault::Slow { factor, .. } if factor <= tolerated_factor => {

@@ -27,19 +27,17 @@ pub struct RingMember {
 }
 
 impl RingMember {
-    /// Gives each of `members` a hue that nobody else among `everyone` has. The first eight nodes
+    /// Gives each of `members` a hue that is unique among `all_members`. The first eight nodes
     /// never change theirs.
-    pub fn all(members: &[Member], everyone: &[Member]) -> Vec<RingMember> {
+    pub fn all(members: &[Member], all_members: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
-        if everyone.len() <= usize::from(HUES) {
+        if all_members.len() <= usize::from(HUES) {
             // Older nodes choose first, so that they keep their usual hue.
-            let ids: BTreeSet<NodeId> = everyone.iter().map(|member| member.id).collect();
+            let ids: BTreeSet<NodeId> = all_members.iter().map(|member| member.id).collect();
             for id in ids {
-                let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
-                let free = std::iter::once(usual)
-                    .chain(1..=HUES)
-                    .find(|hue| hues.values().all(|taken| taken != hue));
-                if let Some(hue) = free {
+                let usual_hue = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
+                let mut candidates = std::iter::once(usual_hue).chain(1..=HUES);
+                if let Some(hue) = candidates.find(|hue| hues.values().all(|other| other != hue)) {
                     hues.insert(id, hue);
                 }
             }
@@ -85,8 +83,12 @@ impl KeySample {
     /// Adds a key if it belongs to the sample. Returns true if the sample has changed.
     pub(crate) fn offer(&mut self, key: &Key) -> bool {
         let belongs = |key: &Key, zeros| key.token().0.trailing_zeros() >= zeros;
-        let is_new =
-            belongs(key, self.zeros) && !self.keys.contains(key) && self.keys.insert(key.clone());
+        let is_new = belongs(key, self.zeros) && !self.keys.contains(key);
+        if is_new {
+            self.keys.insert(key.clone());
+        }
+
+        // Each further zero bit halves the sample.
         while self.keys.len() > MAX_DOTS {
             self.zeros += 1;
             self.keys.retain(|key| belongs(key, self.zeros));
@@ -152,7 +154,8 @@ impl Movement {
         replicas: u8,
     ) -> Option<Movement> {
         let primaries = tracker.primaries.clone();
-        if primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64 {
+        let key_count: u64 = primaries.on_ring.values().sum();
+        if key_count <= MAX_NAMED_KEYS as u64 {
             return None;
         }
 
@@ -164,10 +167,10 @@ impl Movement {
         }
 
         let [before, after] = tracker.rings();
-        let everyone = if before.len() > after.len() { before } else { after };
+        let all_members = if before.len() > after.len() { before } else { after };
         Some(Movement {
-            before: RingMember::all(before, everyone),
-            after: RingMember::all(after, everyone),
+            before: RingMember::all(before, all_members),
+            after: RingMember::all(after, all_members),
             replicas,
             primaries,
             is_comparable: report.new_primaries.is_some(),

@@ -110,9 +110,16 @@ impl ClientsOptions {
             Ycsb::B | Ycsb::D => 0.95,
             Ycsb::C => 1.0,
         };
-        let usual = ClientsOptions::new(load);
-        let duration = if ycsb == Ycsb::Load { Duration::MAX } else { usual.duration };
-        ClientsOptions { reads, ycsb: Some(ycsb), duration, zipf: 0.99, value_size: 1_000, ..usual }
+        let defaults = ClientsOptions::new(load);
+        let duration = if ycsb == Ycsb::Load { Duration::MAX } else { defaults.duration };
+        ClientsOptions {
+            reads,
+            ycsb: Some(ycsb),
+            duration,
+            zipf: 0.99,
+            value_size: 1_000,
+            ..defaults
+        }
     }
 }
 

@@ -71,7 +71,7 @@ pub enum Fault {
         /// The node.
         node: String,
         /// The fault; `None` if it has just ended.
-        #[serde(rename = "disk", serialize_with = "disk_state")]
+        #[serde(rename = "disk", serialize_with = "serialize_disk")]
         fault: Option<DiskFault>,
     },
 }
@@ -170,7 +170,7 @@ pub struct HealReport {
 impl Fault {
     /// Returns true if healing `scope` ends this fault.
     pub fn is_in(&self, scope: HealScope) -> bool {
-        let own = match self {
+        let fault_scope = match self {
             Self::Partition { .. }
             | Self::Drop { .. }
             | Self::Duplicate { .. }
@@ -179,7 +179,7 @@ impl Fault {
             Self::Disk { .. } => HealScope::Disk,
             Self::Slow { .. } | Self::Pause { .. } | Self::ScheduledKill { .. } => HealScope::All,
         };
-        scope == HealScope::All || scope == own
+        scope == HealScope::All || scope == fault_scope
     }
 
     /// Returns a short description that omits the node's name.
@@ -189,7 +189,7 @@ impl Fault {
             Fault::Skew { us, .. } => format!("clock {}", signed(*us)),
             Fault::Pause { .. } => "paused".to_owned(),
             Fault::ScheduledKill { at, .. } => at.description().to_owned(),
-            Fault::Disk { fault, .. } => format!("disk {}", fault.map_or("ok", DiskFault::name)),
+            Fault::Disk { fault, .. } => format!("disk {}", disk_state(*fault)),
             network => network.to_string(),
         }
     }
@@ -223,34 +223,40 @@ impl fmt::Display for Fault {
             Fault::Skew { node, us } => write!(f, "skew {node} {}", signed(*us)),
             Fault::Pause { node } => write!(f, "pause {node}"),
             Fault::ScheduledKill { node, at, power_loss } => {
-                write!(
-                    f,
-                    "kill {node} --at {}{}",
-                    at.name(),
-                    if *power_loss { " --power-loss" } else { "" }
-                )
+                let flag = if *power_loss { " --power-loss" } else { "" };
+                write!(f, "kill {node} --at {}{flag}", at.name())
             }
             Fault::Disk { node, fault } => {
-                write!(f, "disk {node} {}", fault.map_or("ok", DiskFault::name))
+                write!(f, "disk {node} {}", disk_state(*fault))
             }
         }
     }
 }
 
-fn disk_state<S: Serializer>(fault: &Option<DiskFault>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(fault.map_or("ok", DiskFault::name))
+fn disk_state(fault: Option<DiskFault>) -> &'static str {
+    match fault {
+        Some(fault) => fault.name(),
+        None => "ok",
+    }
+}
+
+fn serialize_disk<S: Serializer>(
+    fault: &Option<DiskFault>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(disk_state(*fault))
 }
 
 impl KillStage {
     /// Returns the description shown in the trace and by `nodes`.
     pub(crate) fn description(self) -> &'static str {
-        [
-            "dies at fencing",
-            "dies at copying",
-            "dies at reading",
-            "dies at retiring",
-            "dies at settled",
-        ][self as usize]
+        match self {
+            KillStage::Fencing => "dies at fencing",
+            KillStage::Copying => "dies at copying",
+            KillStage::Reading => "dies at reading",
+            KillStage::Retiring => "dies at retiring",
+            KillStage::Settled => "dies at settled",
+        }
     }
 
     /// Returns the stage of the topology, or `None` for `Settled`. Both enums list the stages in

@@ -20,12 +20,10 @@ pub struct NamedBytes<'a>(pub &'a str, pub Option<&'a [u8]>);
 impl Serialize for NamedBytes<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let NamedBytes(name, bytes) = *self;
-        match bytes.map(str::from_utf8).transpose() {
+        let Some(bytes) = bytes else { return serializer.collect_map([(name, None::<&str>)]) };
+        match str::from_utf8(bytes) {
             Ok(text) => serializer.collect_map([(name, text)]),
-            Err(_) => serializer.collect_map([(
-                format!("{name}_base64"),
-                bytes.map(|bytes| STANDARD.encode(bytes)),
-            )]),
+            Err(_) => serializer.collect_map([(format!("{name}_base64"), STANDARD.encode(bytes))]),
         }
     }
 }
@@ -62,22 +60,22 @@ pub fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> 
     Hex(*hash).serialize(serializer)
 }
 
-pub(crate) fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(shown)
+pub(crate) fn text<S: Serializer>(item: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(item)
 }
 
 pub(crate) fn text_or_null<S: Serializer>(
-    shown: &Option<impl Display>,
+    item: &Option<impl Display>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    shown.as_ref().map(ToString::to_string).serialize(serializer)
+    item.as_ref().map(ToString::to_string).serialize(serializer)
 }
 
 pub(crate) fn texts<S: Serializer>(
-    shown: &[impl Display],
+    items: &[impl Display],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(shown.iter().map(ToString::to_string))
+    serializer.collect_seq(items.iter().map(ToString::to_string))
 }
 
 pub(crate) fn latency<S: Serializer>(
@@ -97,9 +95,9 @@ pub(crate) fn sync<S: Serializer>(policy: &SyncPolicy, serializer: S) -> Result<
 
 pub(crate) fn hints<S: Serializer>(hints: &HintCounts, serializer: S) -> Result<S::Ok, S::Error> {
     let mut counts = vec![("created".to_owned(), hints.created)];
-    counts.extend(
-        HintOutcome::ALL.map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(outcome))),
-    );
+    for outcome in HintOutcome::ALL {
+        counts.push((outcome.name().replace(' ', "_"), hints.ended(outcome)));
+    }
     counts.push(("pending".to_owned(), hints.pending));
     serializer.collect_map(counts)
 }

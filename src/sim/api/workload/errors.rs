@@ -7,6 +7,7 @@ use kvsim_core::error::{Absence, Error};
 use crate::api::ErrorCode;
 use crate::api::report::FrequentError;
 
+/// The first error of each kind, with the number of errors of that kind.
 #[derive(Debug, Default)]
 pub(super) struct ErrorTally(Vec<(ErrorKind, FrequentError)>);
 
@@ -25,17 +26,16 @@ impl ErrorTally {
             code: error.code(),
             absence: error.missing().first().map(|(_, why)| discriminant(why)),
         };
-        match self.0.iter_mut().find(|(known, _)| *known == kind) {
-            Some((_, first)) => first.count += 1,
-            None => self.0.push((
-                kind,
-                FrequentError { error: error.diagnostic(), cause: error.clone(), count: 1 },
-            )),
+        if let Some((_, tally)) = self.0.iter_mut().find(|(other, _)| *other == kind) {
+            tally.count += 1;
+            return;
         }
+        let tally = FrequentError { error: error.diagnostic(), cause: error.clone(), count: 1 };
+        self.0.push((kind, tally));
     }
 
     pub(super) fn most_frequent(&self) -> Option<FrequentError> {
-        self.0.iter().map(|(_, first)| first).max_by_key(|first| first.count).cloned()
+        self.0.iter().map(|(_, tally)| tally).max_by_key(|tally| tally.count).cloned()
     }
 }
 

@@ -45,6 +45,7 @@ impl KeyChooser {
         match self.ycsb {
             None if self.zipf == 0.0 => rng.below(count),
             None => zipf_rank(count, self.zipf, rng) - 1,
+            // Workload D prefers the latest keys.
             Some(Ycsb::D) => count - zipf_rank(count, self.zipf, rng),
             // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8
             // % of the requests, however many keys there are.
@@ -54,8 +55,9 @@ impl KeyChooser {
 
     /// Returns the key of an insert.
     pub fn next_new(&mut self) -> u64 {
+        let key = self.next_new;
         self.next_new += 1;
-        self.next_new - 1
+        key
     }
 
     pub fn on_written(&mut self, key: u64) {
@@ -76,19 +78,26 @@ fn zipf_rank(ranks: u64, exponent: f64, rng: &mut Rng) -> u64 {
     let power = 1.0 - exponent;
     // The general formulas divide by `power`. Near 0 they tend to the logarithm and its inverse.
     let is_harmonic = power.abs() < 1e-9;
+    // The area under the envelope is 1 up to x = 1, and `tail` from there to the last rank.
     let tail = if is_harmonic {
         libm::log(ranks as f64)
     } else {
         (libm::pow(ranks as f64, power) - 1.0) / power
     };
+
     loop {
+        // Draw a point under the envelope. A negative area stands for the part up to x = 1.
         let area = rng.unit() * (1.0 + tail) - 1.0;
         if area < 0.0 {
             return 1;
         }
+
+        // Find the x at which the tail has this area, and round it up to a rank.
         let x =
             if is_harmonic { libm::exp(area) } else { libm::pow(1.0 + area * power, 1.0 / power) };
         let rank = (x as u64).saturating_add(1).min(ranks);
+
+        // Accept the rank with the ratio of its weight to the envelope at x.
         if rng.unit() < libm::pow(x / rank as f64, exponent) {
             return rank;
         }

@@ -43,11 +43,11 @@ impl Timeline {
         self.current.attempts += 1;
     }
 
-    /// Counts the end of a request. A success has a `latency`.
-    pub fn on_end(&mut self, latency: Option<Duration>) {
-        if latency.is_some() {
+    /// Counts the end of a request. Only the latency of a success is kept.
+    pub fn on_end(&mut self, status: OpStatus, latency: Duration) {
+        if status == OpStatus::Ok {
             self.current.successes += 1;
-            self.successes.ended(OpStatus::Ok, latency);
+            self.successes.ended(status, Some(latency));
         } else {
             self.current.failures += 1;
         }
@@ -127,12 +127,12 @@ impl FaultLog {
 
     /// Returns the spans, cut off at the time `end` of the run.
     pub fn until(&self, end: Duration) -> Vec<FaultSpan> {
-        let cut = self.periods.iter().map(|period| FaultSpan {
+        let spans = self.periods.iter().map(|period| FaultSpan {
             fault: period.fault.clone(),
             from: period.from,
             to: period.to.unwrap_or(end).min(end),
         });
-        cut.filter(|span| span.from < span.to).collect()
+        spans.filter(|span| span.from < span.to).collect()
     }
 }
 
@@ -150,20 +150,23 @@ impl<T: Copy> FaultPeriod<T> {
     /// Closes and opens `periods`, so that exactly `faults` are active from `now`. Returns true if
     /// anything changed.
     pub(crate) fn update(periods: &mut Vec<Self>, now: T, mut faults: Vec<String>) -> bool {
-        let mut has_ended_one = false;
+        // A fault that is already open stays so, and needs no new period.
+        let mut has_changed = false;
         for period in periods.iter_mut().filter(|period| period.to.is_none()) {
             if let Some(index) = faults.iter().position(|fault| *fault == period.fault) {
                 faults.remove(index);
             } else {
                 period.to = Some(now);
-                has_ended_one = true;
+                has_changed = true;
             }
         }
 
         faults.truncate(MAX_SPANS.saturating_sub(periods.len()));
-        let begins_one = !faults.is_empty();
-        periods.extend(faults.into_iter().map(|fault| FaultPeriod { fault, from: now, to: None }));
-        has_ended_one || begins_one
+        for fault in faults {
+            periods.push(FaultPeriod { fault, from: now, to: None });
+            has_changed = true;
+        }
+        has_changed
     }
 }
 

@@ -45,7 +45,7 @@ pub struct AdminJob {
     /// to settle.
     restarted: Option<(NodeId, RestartReport)>,
     /// Receives the result of the change that the job has submitted.
-    submitted: Option<Receiver<Result<AdminResult, Error>>>,
+    result_receiver: Option<Receiver<Result<AdminResult, Error>>>,
     result: Option<Result<AdminResult, Error>>,
 }
 
@@ -79,7 +79,7 @@ impl AdminJob {
             started,
             contact: None,
             restarted: None,
-            submitted: None,
+            result_receiver: None,
             result: None,
         };
 
@@ -91,8 +91,7 @@ impl AdminJob {
                 let member =
                     joiner(&cluster.world, &cluster.changes, &label, weight, zone.as_ref())?;
                 if cluster.world.topology.nodes().is_empty() {
-                    job.result = Some(Ok(AdminResult::Added(add_first_node(cluster, member)?)));
-                    job.state = AdminState::Running;
+                    job.finish_early(AdminResult::Added(add_first_node(cluster, member)?));
                 }
             }
             AdminCommand::RemoveNodes { labels, force } => {
@@ -112,6 +111,7 @@ impl AdminJob {
                 job.restarted = Some((id, report));
                 // The leader helps a restarted node without being asked.
                 job.state = AdminState::Running;
+                // Discard the outcomes of earlier tasks, which are not about this restart.
                 cluster.changes.take_tasks();
             }
             AdminCommand::Repair => {
@@ -124,12 +124,17 @@ impl AdminJob {
                 check_ready(&cluster.world, &cluster.changes)?;
                 if cluster.world.hosts.is_empty() {
                     // An empty cluster has no data to delete, and no leader to ask.
-                    job.result = Some(Ok(AdminResult::Cleared(0)));
-                    job.state = AdminState::Running;
+                    job.finish_early(AdminResult::Cleared(0));
                 }
             }
         }
         Ok(job)
+    }
+
+    /// Sets the result of a command that has no change to submit.
+    fn finish_early(&mut self, result: AdminResult) {
+        self.result = Some(Ok(result));
+        self.state = AdminState::Running;
     }
 
     /// Runs a command until the leader has begun its change.
@@ -151,8 +156,10 @@ impl AdminJob {
     pub fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
         if let Err(error) = ready!(self.poll_running(cluster)) {
             let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
-            let has_begun = is_forced && !cluster.world.hosts.given_up().is_empty();
-            return Poll::Ready(Err(if has_begun { error.after_giving_up() } else { error }));
+            if is_forced && !cluster.world.hosts.given_up().is_empty() {
+                return Poll::Ready(Err(error.after_giving_up()));
+            }
+            return Poll::Ready(Err(error));
         }
 
         if let Some((id, report)) = &mut self.restarted {
@@ -165,12 +172,12 @@ impl AdminJob {
         // next job.
         let is_over = self.has_ended()
             && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
-        let waited = ready!(poll_change(cluster, &mut self.timer, is_over));
+        let wait_result = ready!(poll_change(cluster, &mut self.timer, is_over));
 
         // If the job's own change has ended, its result counts, even if the wait for the tasks has
         // failed.
         let Some(mut result) = self.result.take() else {
-            let error = match waited {
+            let error = match wait_result {
                 Err(error) => error,
                 Ok(()) => cluster.changes.no_leader(&cluster.world),
             };
@@ -185,24 +192,23 @@ impl AdminJob {
 
     /// Advances a job until it is [running](AdminState::Running).
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
-        if let AdminState::Stuck(gone) = &self.state {
-            ready!(poll_unstuck(cluster, gone, &mut self.timer))?;
-            let nodes = cluster.world.hosts.labels_of(gone);
+        if let AdminState::Stuck(dead_nodes) = &self.state {
+            ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
+            let names = cluster.world.hosts.labels_of(dead_nodes);
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
 
             // The change that was stuck may have removed the nodes already.
             if self.command.drop_removed(&cluster.world.topology) {
-                let notes = vec![format!(
-                    "the change that was in progress has ended without {}",
-                    list(&nodes)
-                )];
-                let took = cluster.world.now.duration_since(self.started);
-                let epoch = cluster.world.topology.epoch();
-                let report =
-                    RingChangeReport { nodes, epoch, notes, took, ..RingChangeReport::default() };
-                self.result = Some(Ok(AdminResult::Removed(report)));
-                self.state = AdminState::Running;
+                let note =
+                    format!("the change that was in progress has ended without {}", list(&names));
+                self.finish_early(AdminResult::Removed(RingChangeReport {
+                    nodes: names,
+                    epoch: cluster.world.topology.epoch(),
+                    notes: vec![note],
+                    took: cluster.world.now.duration_since(self.started),
+                    ..RingChangeReport::default()
+                }));
             }
         }
 
@@ -236,8 +242,8 @@ impl AdminJob {
             AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
         }
 
-        let (reply, submitted) = channel();
-        self.submitted = Some(submitted);
+        let (reply, result_receiver) = channel();
+        self.result_receiver = Some(result_receiver);
         let cleared_keys =
             if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
         let waiter = ChangeWaiter { command, cleared_keys, reply };
@@ -248,8 +254,8 @@ impl AdminJob {
 
     /// Returns true if the job's own change has ended.
     fn has_ended(&mut self) -> bool {
-        if let Some(submitted) = &self.submitted
-            && let Ok(result) = submitted.try_recv()
+        if let Some(result_receiver) = &self.result_receiver
+            && let Ok(result) = result_receiver.try_recv()
         {
             self.result = Some(result);
         }
@@ -257,13 +263,13 @@ impl AdminJob {
     }
 }
 
-/// Returns the member through which a new node joins: the `named` one unless that has left, or else
-/// one that serves.
-fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
-    if let Some(named) = named
-        && world.hosts.contains(named)
+/// Returns the member through which a new node joins: the `requested` one unless that has left, or
+/// else one that serves.
+fn choose_contact(world: &World, requested: Option<NodeId>) -> Option<NodeId> {
+    if let Some(node) = requested
+        && world.hosts.contains(node)
     {
-        return Some(named);
+        return Some(node);
     }
 
     let serving = world.hosts.ids_where(|_, host| host.is_serving());

@@ -30,42 +30,50 @@ pub(in crate::cluster) fn poll_settled(
     let world = &cluster.world;
     // The leader may never hear of a node, for example behind a partition, so that part of the wait
     // has a timeout.
-    let may_hear = world.now.since(timer.since) < LEADER_TIMEOUT;
-    let is_over = !is_settling(world, &cluster.changes, started, may_hear);
+    let awaits_gossip = world.now.since(timer.since) < LEADER_TIMEOUT;
+    let is_over = !is_settling(world, &cluster.changes, started, awaits_gossip);
     let result = ready!(poll_change(cluster, timer, is_over));
 
     let tasks = cluster.changes.take_tasks();
     let mut notes: Vec<_> =
         tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
-    let unsettled = started.iter().copied().filter(|id| !world.is_settled(*id));
+    let unsettled_nodes = started.iter().copied().filter(|id| !world.is_settled(*id));
     match result {
         Ok(()) => {
-            // A node for which a task has ended needs no second note.
-            let ignored = unsettled.filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
-            notes.extend(ignored.map(|id| waiting_note(world, id)));
+            for id in unsettled_nodes {
+                // A node for which a task has ended needs no second note.
+                if !tasks.keys().any(|task| task.is_for(id)) {
+                    notes.push(waiting_note(world, id));
+                }
+            }
         }
         Err(Error::NoLeader(_) | Error::ChangeHasNoLeader { .. }) => {
             notes.extend(started.iter().map(|id| waiting_note(world, *id)));
         }
-        Err(Error::ChangeBlocked { nodes, .. }) => {
-            let cause = describe_absences(&nodes);
-            notes.extend(unsettled.map(|id| {
-                format!(
-                    "{} is serving, but its recovery waits for a ring change that is stuck because \
-                     {cause}",
-                    world.hosts.label(id)
-                )
-            }));
+        Err(Error::ChangeBlocked { nodes: absences, .. }) => {
+            let cause = describe_absences(&absences);
+            for id in unsettled_nodes {
+                let label = world.hosts.label(id);
+                notes.push(format!(
+                    "{label} is serving, but its recovery waits for a ring change that is stuck \
+                     because {cause}"
+                ));
+            }
         }
         Err(error) => return Poll::Ready(Err(error)),
     }
     Poll::Ready(Ok(notes))
 }
 
-/// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not
-/// heard yet.
-fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear: bool) -> bool {
+/// Returns true if the leader has work left. While the operator `awaits_gossip`, that includes
+/// hearing from every started node.
+fn is_settling(
+    world: &World,
+    changes: &ChangeLog,
+    started: &[NodeId],
+    awaits_gossip: bool,
+) -> bool {
     if changes.progress(world).is_some() {
         return true;
     }
@@ -76,15 +84,15 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
     // Without a leader the wait continues, and `poll_change` ends it if none is elected.
     let Some(leader) = world.leader_agent() else { return true };
     let is_unheard = started.iter().any(|id| !is_heard_by(world, leader, *id));
-    leader.next_task(world.monotonic()).is_some() || (may_hear && is_unheard)
+    leader.next_task(world.monotonic()).is_some() || (awaits_gossip && is_unheard)
 }
 
 /// Returns true if gossip has brought the node's own report to the leader, and the node has the
 /// current topology.
 fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
     let Some(agent) = world.hosts.agent(id) else { return false };
-    let own = agent.membership().self_report(id);
-    own == leader.membership().self_report(id) && own.epoch == world.topology.epoch()
+    let report = agent.membership().self_report(id);
+    report == leader.membership().self_report(id) && report.epoch == world.topology.epoch()
 }
 
 /// Describes the outcome of a leader's task, if the operator should know it.
@@ -93,49 +101,51 @@ pub(in crate::cluster) fn task_note(
     task: LeaderTask,
     outcome: &ChangeOutcome,
 ) -> Option<String> {
-    let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
-    let label = world.hosts.label(id);
-    let is_restore = matches!(task, LeaderTask::Restore(_));
-    let limited = limitation(world, id);
+    match task {
+        LeaderTask::HandOff(id) => hand_off_note(world, id, outcome),
+        LeaderTask::Restore(id) => Some(restore_note(world, id, outcome)),
+        LeaderTask::Repair | LeaderTask::ReplaceVoters => None,
+    }
+}
 
-    Some(match *outcome {
-        ChangeOutcome::Complete(_) if !is_restore => return None,
-        ChangeOutcome::Complete(ref moved)
-            if moved.possible_loss && world.topology.has_single_copies() =>
-        {
-            format!(
-                "{label} cannot tell whether it lost data, and no other node has a copy of its keys"
-            )
+/// Says why the hand-off of a node's foreign keys has failed. A complete one needs no note.
+fn hand_off_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> Option<String> {
+    let ChangeOutcome::Aborted { silent } = *outcome else { return None };
+    let label = world.hosts.label(id);
+    if silent == id {
+        return Some(format!(
+            "{label} does not respond to the leader, so it has not received the current ring yet"
+        ));
+    }
+    let silent_name = world.hosts.label(silent);
+    Some(format!(
+        "{label} still holds keys that it no longer owns, because {silent_name} does not respond"
+    ))
+}
+
+/// Describes the outcome of restoring a node that may have lost data.
+fn restore_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> String {
+    let label = world.hosts.label(id);
+    let limitation = limitation(world, id);
+    match outcome {
+        ChangeOutcome::Complete(stats) if !stats.possible_loss => {
+            format!("{label} may have lost data, so it was restored from the other replicas")
         }
-        ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
+        ChangeOutcome::Complete(_) if world.topology.has_single_copies() => format!(
+            "{label} cannot tell whether it lost data, and no other node has a copy of its keys"
+        ),
+        ChangeOutcome::Complete(_) => format!(
             "{label} cannot tell whether it lost data, and too few other replicas are intact to be \
              sure of a full restore"
         ),
-        ChangeOutcome::Complete(_) => {
-            format!("{label} may have lost data, so it was restored from the other replicas")
-        }
-        ChangeOutcome::Aborted { silent } if silent == id => {
-            if is_restore {
-                format!("{label} {limited}, because it does not respond to the leader")
-            } else {
-                format!(
-                    "{label} does not respond to the leader, so it has not received the current \
-                     ring yet"
-                )
-            }
+        ChangeOutcome::Aborted { silent } if *silent == id => {
+            format!("{label} {limitation}, because it does not respond to the leader")
         }
         ChangeOutcome::Aborted { silent } => {
-            let other = world.hosts.label(silent);
-            if is_restore {
-                format!("{label} {limited} until {other} responds, because {NOBODY_KNOWS}")
-            } else {
-                format!(
-                    "{label} still holds keys that it no longer owns, because {other} does not \
-                     respond"
-                )
-            }
+            let silent_name = world.hosts.label(*silent);
+            format!("{label} {limitation} until {silent_name} responds, because {UNKNOWN_WRITES}")
         }
-    })
+    }
 }
 
 /// Describes a node that no leader has been able to help yet.
@@ -148,24 +158,24 @@ fn waiting_note(world: &World, id: NodeId) -> String {
         return format!("{label} is serving, but no leader has heard from it yet");
     }
 
-    let limited = limitation(world, id);
-    let awaited = match world.leader_agent() {
+    let limitation = limitation(world, id);
+    let awaited_replicas = match world.leader_agent() {
         Some(leader) if is_heard_by(world, leader, id) => {
             world.hosts.labels_of(&leader.awaited_by(id))
         }
         _ => Vec::new(),
     };
-    let voters = world.hosts.labels_of(&world.missing_voters());
-    let (nodes, why) = if !awaited.is_empty() {
-        (awaited, NOBODY_KNOWS)
-    } else if !voters.is_empty() {
-        (voters, "only a leader can restore it, and an election needs a majority")
+    let missing_voters = world.hosts.labels_of(&world.missing_voters());
+    let (awaited_names, reason) = if !awaited_replicas.is_empty() {
+        (awaited_replicas, UNKNOWN_WRITES)
+    } else if !missing_voters.is_empty() {
+        (missing_voters, "only a leader can restore it, and an election needs a majority")
     } else {
-        return format!("{label} {limited} until a leader hears from it and restores it");
+        return format!("{label} {limitation} until a leader hears from it and restores it");
     };
 
-    let verb = if nodes.len() == 1 { "is" } else { "are" };
-    format!("{label} {limited} until {} {verb} up, because {why}", list(&nodes))
+    let verb = if awaited_names.len() == 1 { "is" } else { "are" };
+    format!("{label} {limitation} until {} {verb} up, because {reason}", list(&awaited_names))
 }
 
 /// Says what a recovering node does not do.
@@ -177,4 +187,5 @@ fn limitation(world: &World, id: NodeId) -> &'static str {
     }
 }
 
-const NOBODY_KNOWS: &str = "no other node knows which writes are missing";
+/// The reason why a restore must wait for certain replicas.
+const UNKNOWN_WRITES: &str = "no other node knows which writes are missing";

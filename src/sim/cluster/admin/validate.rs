@@ -23,8 +23,8 @@ pub(in crate::cluster) fn joiner(
         .map_err(|why| world.hosts.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
-    if let Some(twin) = world.hosts.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
-        return Err(Error::NodeExists { label: twin.label.to_string() });
+    if let Some(host) = world.hosts.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+        return Err(Error::NodeExists { label: host.label.to_string() });
     }
 
     changes.check_no_change(world)?;

@@ -14,7 +14,7 @@ use std::task::Poll;
 use kvsim_core::node::{self, Admitted};
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::ring_change::Change;
-use kvsim_core::ring::topology::Stage;
+use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::NodeId;
 
 use super::validate::removal_of;
@@ -35,65 +35,70 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
         return Ok(false);
     }
 
-    let is_late = !world.topology.record().can_abort();
+    let is_past_abort = !world.topology.record().can_abort();
     if needs_voters(world, nodes) {
         removal_of(world, nodes, true)?;
         check_survivors(world, nodes)?;
         return Ok(true);
     }
-    if is_late {
+
+    // A running change that can no longer abort would wait for these nodes for ever.
+    if is_past_abort {
         removal_of(world, nodes, true)?;
     }
-    Ok(is_late)
+    Ok(is_past_abort)
 }
 
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
-/// nodes that are `gone`.
-fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
-    if !world.missing_voters().is_empty() || world.topology.record().loses_next_ring(gone) {
+/// `dead_nodes`.
+fn needs_voters(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
+    if !world.missing_voters().is_empty() || world.topology.record().loses_next_ring(dead_nodes) {
         return true;
     }
 
     // A node that has accepted a proposal needs a majority of its voters too.
     world.hosts.agents().any(|(_, agent)| {
         let Some(proposal) = agent.election().uncommitted() else { return false };
-        let is_open = proposal.topology.epoch() > world.topology.epoch();
-        is_open && !world.missing_of(&proposal.topology.record().voters).is_empty()
+        let is_pending = proposal.topology.epoch() > world.topology.epoch();
+        is_pending && !world.missing_voters_among(&proposal.topology.record().voters).is_empty()
     })
 }
 
-/// Resubmits the forced removal of the `gone` nodes until a majority of voters is up and the
+/// Resubmits the forced removal of the `dead_nodes` until a majority of voters is up and the
 /// running change has ended.
 pub(super) fn poll_unstuck(
     cluster: &mut Cluster,
-    gone: &BTreeSet<NodeId>,
+    dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
 ) -> Poll<Result<(), Error>> {
     // The change may have ended without some of them.
-    let gone: BTreeSet<NodeId> =
-        gone.iter().copied().filter(|id| cluster.world.topology.label(*id).is_some()).collect();
+    let dead_nodes: BTreeSet<NodeId> = dead_nodes
+        .iter()
+        .copied()
+        .filter(|id| cluster.world.topology.label(*id).is_some())
+        .collect();
     let is_retry_due = timer.is_retry_due(cluster.world.now);
 
     // The voters have a majority, so only the running change is left to wait for.
-    if gone.is_empty() || !needs_voters(&cluster.world, &gone) {
-        if is_retry_due && gone.iter().all(|id| cluster.world.hosts.is_down(*id)) {
-            ask_to_give_up(cluster, &gone);
+    if dead_nodes.is_empty() || !needs_voters(&cluster.world, &dead_nodes) {
+        if is_retry_due && dead_nodes.iter().all(|id| cluster.world.hosts.is_down(*id)) {
+            ask_to_give_up(cluster, &dead_nodes);
         }
         let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
         return match poll_change(cluster, timer, is_over) {
             // The leader has yet to hear that the nodes are dead.
             Poll::Ready(Err(_)) if may_wait(cluster, timer.since) => Poll::Pending,
-            polled => polled,
+            result => result,
         };
     }
 
     // No leader can be elected until a survivor appoints new voters.
     if is_retry_due {
-        if !matches!(removal_of(&cluster.world, &gone, true)?, Change::ForceRemove(_)) {
+        if !matches!(removal_of(&cluster.world, &dead_nodes, true)?, Change::ForceRemove(_)) {
             return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
         }
-        let survivor = check_survivors(&cluster.world, &gone)?;
-        if ask_to_appoint(cluster, survivor, &gone) {
+        let survivor = check_survivors(&cluster.world, &dead_nodes)?;
+        if ask_to_appoint(cluster, survivor, &dead_nodes) {
             // The wait for gossip is over, and the wait for the election begins.
             *timer = WaitTimer::new(cluster.world.now);
         }
@@ -106,24 +111,26 @@ pub(super) fn poll_unstuck(
     }
 }
 
-/// Asks `survivor` to remove the `gone` nodes, once it considers them dead. Returns true if it
+/// Asks `survivor` to remove the `dead_nodes`, once it considers them dead. Returns true if it
 /// appointed voters.
-fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
+fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet<NodeId>) -> bool {
     let world = &cluster.world;
     // A leader without a majority is about to step down. It would begin a change that cannot end.
-    let leads = world.hosts.agent(survivor).is_some_and(|agent| agent.election().is_leader())
-        && !world.topology.record().loses_next_ring(gone);
-    if leads
-        || gone.iter().any(|id| world.hosts.is_believed_alive(survivor, *id))
-        || !knows_last_change(world, survivor)
-    {
+    let is_leader = world.hosts.agent(survivor).is_some_and(|agent| agent.election().is_leader());
+    if is_leader && !world.topology.record().loses_next_ring(dead_nodes) {
+        return false;
+    }
+    // Gossip has yet to tell the survivor of a death, or of the last change.
+    let believes_one_alive =
+        dead_nodes.iter().any(|id| world.hosts.is_believed_alive(survivor, *id));
+    if believes_one_alive || !knows_last_change(world, survivor) {
         return false;
     }
 
     let mut command =
-        AdminCommand::RemoveNodes { labels: world.hosts.labels_of(gone), force: true };
+        AdminCommand::RemoveNodes { labels: world.hosts.labels_of(dead_nodes), force: true };
     if let Some(agent) = world.hosts.agent(survivor) {
-        // It may not have heard of a joiner.
+        // The survivor may not have heard of a joiner, so name only the nodes that it knows.
         command.drop_removed(agent.election().committed());
     }
     // The operator's rules were checked above, so a rejection only means that it is too early, or
@@ -133,7 +140,7 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
         return false;
     }
 
-    give_up(&mut cluster.world, gone);
+    give_up(&mut cluster.world, dead_nodes);
     // A sole node that lost its WAL took a high term from its clock, which the survivors may never
     // have seen. Without this reset, the next leader would look deposed and its changes would be
     // ignored.
@@ -143,19 +150,21 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
     true
 }
 
-/// Asks the leader to remove the nodes that are `gone`, if its change can no longer abort and waits
-/// for one of them.
-fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
+/// Asks the leader to remove the `dead_nodes`, if its change can no longer abort and waits for
+/// one of them.
+fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
     let Some(leader) = cluster.world.ready_leader() else { return };
     let Some((_, change)) = cluster.world.hosts.agent(leader).and_then(Agent::change) else {
         return;
     };
-    if change.topology().record().can_abort() || change.waits_for().is_disjoint(gone) {
+    if change.topology().record().can_abort() || change.waits_for().is_disjoint(dead_nodes) {
         return;
     }
 
-    let command =
-        AdminCommand::RemoveNodes { labels: cluster.world.hosts.labels_of(gone), force: true };
+    let command = AdminCommand::RemoveNodes {
+        labels: cluster.world.hosts.labels_of(dead_nodes),
+        force: true,
+    };
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
         give_up(&mut cluster.world, &nodes);
@@ -172,16 +181,14 @@ fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     }
 }
 
-/// Checks the operator's rules for the members outside `gone`. Returns the one that will appoint
-/// voters.
-fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
-    let appointment = |topology| {
-        node::appointment(topology, gone, &|id| world.hosts.health_of(id))
-            .map_err(|why| world.hosts.rejected(why))
-    };
-    appointment(&world.topology)?;
+/// Checks the operator's rules for the members other than `dead_nodes`. Returns the one that will
+/// appoint voters.
+fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
+    // The nodes' own rules must allow an appointment.
+    choose_voters(world, &world.topology, dead_nodes)?;
 
-    let members = world.topology.record().survivors(gone);
+    // All survivors must run and reach each other (rule 2).
+    let members = world.topology.record().survivors(dead_nodes);
     let survivors = || members.iter().map(|member| member.id);
     for id in survivors() {
         let label = world.hosts.label(id);
@@ -194,25 +201,37 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
         }
     }
 
-    // The survivors choose the voters by the newest topology that one of them knows.
-    let newest_known = survivors()
+    // One of them must know the last change (rule 3). They choose the voters by the newest topology
+    // that such a survivor has.
+    let newest_topology = survivors()
         .filter(|id| knows_last_change(world, *id))
         .filter_map(|id| world.hosts.agent(id))
         .map(|agent| agent.election().committed())
-        .max_by_key(|known| known.epoch());
-    if let Some(known) = newest_known
-        && let Some(first) = appointment(known)?.first()
+        .max_by_key(|topology| topology.epoch());
+    if let Some(topology) = newest_topology
+        && let Some(first_voter) = choose_voters(world, topology, dead_nodes)?.first()
     {
-        return Ok(*first);
+        return Ok(*first_voter);
     }
 
-    // A node that was given up may not start, so the hint names it only if there is no other.
-    let (given_up, others): (Vec<_>, _) = world
-        .hosts
-        .labels_of(gone)
-        .into_iter()
-        .partition(|label| world.hosts.given_up().contains(label));
-    Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
+    // The error suggests restarting a dead node. One that was given up may not start, so it is
+    // named only if there is no other.
+    let given_up = world.hosts.given_up();
+    let mut names = world.hosts.labels_of(dead_nodes);
+    if names.iter().any(|name| !given_up.contains(name)) {
+        names.retain(|name| !given_up.contains(name));
+    }
+    Err(Error::ChangeForgotten { gone: names })
+}
+
+/// Returns the voters that a node with this `topology` would appoint without the `dead_nodes`.
+fn choose_voters(
+    world: &World,
+    topology: &Topology,
+    dead_nodes: &BTreeSet<NodeId>,
+) -> Result<Vec<NodeId>, Error> {
+    node::appointment(topology, dead_nodes, &|id| world.hosts.health_of(id))
+        .map_err(|why| world.hosts.rejected(why))
 }
 
 /// Records the topology with which the only node has started. If its WAL has lost the newest
@@ -224,23 +243,24 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     let world = &cluster.world;
     let Some(agent) = world.hosts.agent(id) else { return Ok(()) };
     let election = agent.election();
-    let own = election.committed().clone();
+    let node_topology = election.committed().clone();
 
     // An accepted topology is not lost, because the node commits it again.
     let newest = world.topology.record();
-    let has_accepted = election.uncommitted().is_some_and(|open| open.topology.record() == newest);
-    let has_newest = has_accepted || own.record() == newest;
+    let has_accepted =
+        election.uncommitted().is_some_and(|proposal| proposal.topology.record() == newest);
+    let has_newest = has_accepted || node_topology.record() == newest;
     if has_newest && world.hosts.term_of(id) >= world.ready_term {
         return Ok(());
     }
 
     if !has_newest {
-        let is_changing = own.stage().is_some() || world.topology.stage().is_some();
+        let is_changing = node_topology.stage().is_some() || world.topology.stage().is_some();
         if is_changing || !knows_last_change(world, id) {
             cluster.kill(&world.hosts.label(id))?;
             return Err(Error::ChangeForgotten { gone: Vec::new() });
         }
-        cluster.world.topology = own;
+        cluster.world.topology = node_topology;
     }
     // Without this reset, new leaders would look deposed and their changes would be ignored.
     cluster.world.ready_term = 0;
@@ -256,14 +276,20 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 /// data from [`Stage::ReadBoth`] on.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
     let Some(agent) = world.hosts.agent(id) else { return false };
-    let own = agent.election().committed().record();
-    let newest = world.topology.record();
-    let can_go_on = if own.can_abort() {
+    let node_record = agent.election().committed().record();
+    let true_record = world.topology.record();
+
+    let node_ids = node_record.members.iter().map(|member| member.id);
+    let true_ids = true_record.members.iter().map(|member| member.id);
+    if !node_ids.eq(true_ids) || node_record.cleared_before != true_record.cleared_before {
+        return false;
+    }
+
+    if node_record.can_abort() {
+        // The node would return to the old ring.
         world.topology.stage() != Some(Stage::Retiring)
     } else {
-        !newest.can_abort() && own.next_members() == newest.next_members()
-    };
-    let own_ids = own.members.iter().map(|member| member.id);
-    let true_ids = newest.members.iter().map(|member| member.id);
-    own_ids.eq(true_ids) && can_go_on && own.cleared_before == newest.cleared_before
+        // The node would continue to its new ring.
+        !true_record.can_abort() && node_record.next_members() == true_record.next_members()
+    }
 }

@@ -104,20 +104,24 @@ pub(super) fn poll_gossip(
     let world = &cluster.world;
     let Some(process) = world.hosts.process(leader) else { return Poll::Pending };
     let is_misjudged = |id: &NodeId| {
-        let believed = process.node.view().health_of(&world.time_at(leader), *id);
-        believed.is_suspect || believed.is_up == world.hosts.is_down(*id)
+        let belief = process.node.view().health_of(&world.time_at(leader), *id);
+        let is_up = !world.hosts.is_down(*id);
+        belief.is_suspect || belief.is_up != is_up
     };
+    let Some(id) = leavers.iter().copied().find(is_misjudged) else { return Poll::Ready(Ok(())) };
+    if may_wait(cluster, since) {
+        return Poll::Pending;
+    }
 
-    match leavers.iter().copied().find(is_misjudged) {
-        None => Poll::Ready(Ok(())),
-        Some(_) if may_wait(cluster, since) => Poll::Pending,
-        Some(id) if world.hosts.is_down(id) => {
-            Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.hosts.label(id) }))
-        }
-        Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.hosts.label(id) })),
+    let label = world.hosts.label(id);
+    if world.hosts.is_down(id) {
+        Poll::Ready(Err(Error::LeavingNodeSuspect { label }))
+    } else {
+        Poll::Ready(Err(Error::LeavingNodeUnheard { label }))
     }
 }
 
+/// Returns true if a wait that began at the time `since` may continue.
 pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
     // With an empty event queue nothing can change any more, and `run_until` would panic.
     cluster.world.now.since(since) <= LEADER_TIMEOUT

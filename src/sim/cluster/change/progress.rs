@@ -19,12 +19,16 @@ impl ChangeLog {
         let machine = machine(world, change);
 
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
-        let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
+        let is_fencing = machine.and_then(RingChange::stage) == Some(Stage::Fencing);
+        let stage = match world.topology.stage() {
+            None if is_fencing => Some(Stage::Fencing),
+            committed_stage => committed_stage,
+        };
         let percent = match machine {
             Some(machine) => machine.percent(),
             None => change.percent_before,
         };
-        Some((world.topology.stage().or(proposed), percent))
+        Some((stage, percent))
     }
 
     /// Returns the progress and the purpose of the change in progress.
@@ -32,13 +36,13 @@ impl ChangeLog {
         let (stage, percent) = self.progress(world)?;
         let change = self.current()?;
 
-        let nodes = world.hosts.labels_of(&change.nodes());
+        let names = world.hosts.labels_of(&change.nodes());
         let what = match change.origin {
             Operator(Change::Add(_)) => {
-                format!("{} {}", list(&nodes), if nodes.len() == 1 { "joins" } else { "join" })
+                format!("{} {}", list(&names), if names.len() == 1 { "joins" } else { "join" })
             }
             Operator(Change::Remove(_) | Change::ForceRemove(_)) => {
-                format!("{} {}", list(&nodes), if nodes.len() == 1 { "leaves" } else { "leave" })
+                format!("{} {}", list(&names), if names.len() == 1 { "leaves" } else { "leave" })
             }
             Operator(Change::Clear(_)) => "deleting all data".to_owned(),
             Operator(Change::Repair) | Task(LeaderTask::Repair) => {
@@ -63,10 +67,17 @@ impl ChangeLog {
     /// Returns E301 while a change is in progress. The leader's own tasks are short, so commands
     /// wait for them instead.
     pub fn check_no_change(&self, world: &World) -> Result<(), Error> {
-        // Without a majority of the voters, a task has ended with its leader.
-        let may_end = self.blocked(world).is_none() || !world.missing_voters().is_empty();
-        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task) && may_end;
-        if is_task || self.current().is_none() { Ok(()) } else { Err(self.busy(world)) }
+        if self.current().is_none() {
+            return Ok(());
+        }
+
+        // A task is worth waiting for unless it is blocked. If the voters have no majority, it only
+        // looks blocked: it has ended with its leader.
+        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task);
+        if is_task && (self.blocked(world).is_none() || !world.missing_voters().is_empty()) {
+            return Ok(());
+        }
+        Err(self.busy(world))
     }
 
     /// Returns the error for a command that finds a change in progress.
@@ -101,8 +112,9 @@ impl ChangeLog {
             return None;
         }
 
-        let nodes = awaited.iter().map(|&id| (world.hosts.label(id), why_stuck(world, id, leader)));
-        Some(Error::ChangeBlocked { nodes: nodes.collect(), percent: self.percent(world) })
+        let absences =
+            awaited.iter().map(|&id| (world.hosts.label(id), why_stuck(world, id, leader)));
+        Some(Error::ChangeBlocked { nodes: absences.collect(), percent: self.percent(world) })
     }
 
     /// Returns the error for a command that needs a leader and finds none.
@@ -129,6 +141,8 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
         format!("the voters ({}) have not agreed on one", list(&voters))
     };
 
+    // If a missing voter was given up, an appointment is under way. The error then names the nodes
+    // that were given up.
     let given_up = world.hosts.given_up();
     let down = world.hosts.labels_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
     let has_appointment = down.iter().any(|label| given_up.contains(label));

@@ -53,13 +53,20 @@ pub struct AckHistory {
     /// The number of acknowledged writes.
     pub(in crate::cluster) writes: u64,
     power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
-    /// The topology, and the versions on each node, when the node lost power. Kept until its next
-    /// start.
-    pub(in crate::cluster) held_at_power_loss:
-        BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
+    /// The state of each node just before it lost power. Kept until its next start.
+    pub(in crate::cluster) crash_snapshots: BTreeMap<NodeId, CrashSnapshot>,
     /// True if the history began with data found on disk.
     pub(in crate::cluster) is_recovered: bool,
     pub(in crate::cluster) anomalies: AnomalyLog,
+}
+
+/// The state of a node just before a crash that may destroy some of its data.
+#[derive(Debug)]
+pub(in crate::cluster) struct CrashSnapshot {
+    /// The committed topology at that time.
+    pub topology: Arc<Topology>,
+    /// The node's version of each key.
+    pub versions: BTreeMap<Key, Version>,
 }
 
 /// The effect of a power loss on one key: `node` had the version `had` before, and only `kept`
@@ -97,8 +104,8 @@ struct SpecialWrites {
     deleting: BTreeSet<Version>,
     /// The versions that expire, and when.
     expiring: Vec<(Version, Time)>,
-    /// The values that an update has stored again: each new version, and the id of the write. A
-    /// clear goes by the id.
+    /// The values that an update has stored again, each as its new version and the id of the
+    /// original write. A clear deletes such a value if it covers the id.
     rewritten: Vec<(Version, Version)>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<TimedWrite>,
@@ -111,9 +118,11 @@ pub struct AckedWrite {
     pub is_tombstone: bool,
     expires: Option<Time>,
     holders: Arc<Holders>,
-    /// These three are as in its [summary](AckedWrite::summary).
+    /// The hash of the value, or 0 for a delete.
     value_hash: u64,
+    /// The value, unless it is too long for a report.
     short_value: Option<Value>,
+    /// The time at which the write began.
     began: Time,
     /// The virtual time of the acknowledgement. For a recovered version it is the time in that
     /// version.
@@ -147,30 +156,34 @@ impl Hash for Holders {
     }
 }
 
-/// All distinct [`Holders`]. They are large, and the keys of one range have only a few different
-/// ones.
+/// Interns [`Holders`] to save memory. They are large, and the keys of one range share only a few
+/// distinct ones.
 #[derive(Debug, Default)]
 struct SharedHolders(HashSet<Arc<Holders>, ByToken<0>>);
 
 impl SharedHolders {
-    /// Changes the holders of `write`, and shares the result with other writes.
+    /// Returns the shared copy of `holders`.
+    fn intern(&mut self, holders: Holders) -> Arc<Holders> {
+        if let Some(shared) = self.0.get(&holders) {
+            return Arc::clone(shared);
+        }
+        let shared = Arc::new(holders);
+        self.0.insert(Arc::clone(&shared));
+        shared
+    }
+
+    /// Changes the holders of `write`, without affecting the writes that share them.
     fn change(&mut self, write: &mut AckedWrite, change: impl FnOnce(&mut Holders)) {
         let mut holders = *write.holders;
         change(&mut holders);
-        write.holders = match self.0.get(&holders) {
-            Some(shared) => Arc::clone(shared),
-            None => {
-                let new = Arc::new(holders);
-                self.0.insert(Arc::clone(&new));
-                new
-            }
-        };
+        write.holders = self.intern(holders);
     }
 
+    /// Removes `node` from the nodes that confirmed `write`.
     fn unconfirm(&mut self, write: &mut AckedWrite, node: NodeId) {
-        self.change(write, |Holders { confirmed, .. }| {
-            *confirmed =
-                confirmed.as_slice().iter().copied().filter(|holder| *holder != node).collect();
+        self.change(write, |holders| {
+            let others = holders.confirmed.as_slice().iter().filter(|holder| **holder != node);
+            holders.confirmed = others.copied().collect();
         });
     }
 }
@@ -200,7 +213,7 @@ impl AckedWrite {
         &self.holders.confirmed
     }
 
-    /// Returns it as the report of a loss shows it.
+    /// Returns the parts of the write that a report shows.
     fn summary(&self) -> TimedWrite {
         let AckedWrite { version, began, acknowledged, .. } = *self;
         TimedWrite {
@@ -260,42 +273,48 @@ impl KeyHistory {
     /// A delete can reuse the version if its coordinator's clock was set back and its WAL lost the
     /// earlier write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
-        let has_expired =
-            |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
-        self.special.as_ref().is_some_and(|special| {
-            let newest_delete = special.deleted.max(special.deleting.last().copied());
-            newest_delete >= Some(version) || special.expiring.iter().any(has_expired)
-        })
+        let Some(special) = &self.special else { return false };
+        let newest_delete = special.deleted.max(special.deleting.last().copied());
+        if newest_delete >= Some(version) {
+            return true;
+        }
+        special.expiring.iter().any(|&(expiring, at)| expiring >= version && at <= now)
     }
 
     fn special_mut(&mut self) -> &mut SpecialWrites {
         self.special.get_or_insert_default()
     }
 
-    /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take
-    /// effect.
+    /// Notes that the write of `version` is acknowledged or indeterminate. It matters only if the
+    /// write is a delete.
     fn settle_delete(&mut self, version: Version) {
-        if let Some(special) = &mut self.special {
-            special.deleted = special.deleted.max(special.deleting.take(&version));
+        if let Some(special) = &mut self.special
+            && special.deleting.remove(&version)
+        {
+            special.deleted = special.deleted.max(Some(version));
         }
     }
 
-    /// Notes that the values up to the id `before` are gone, also those that have a higher version.
+    /// Notes that a clear has deleted the rewritten values with ids up to `before`, although their
+    /// versions are higher. They are treated as expired from now on.
     fn clear_rewritten(&mut self, before: Version) {
-        if let Some(SpecialWrites { rewritten, expiring, .. }) = self.special.as_deref_mut() {
-            let cleared = rewritten.extract_if(.., |(_, id)| *id <= before);
-            expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
+        let Some(special) = self.special.as_deref_mut() else { return };
+        for (version, _) in special.rewritten.extract_if(.., |(_, id)| *id <= before) {
+            special.expiring.push((version, Time(0)));
         }
     }
 }
 
-/// Replaces the versions, each with the point from which it may be gone, by one pair that excuses
-/// all of them.
-fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
-    let widest = versions
-        .drain(..)
-        .reduce(|(one, from), (other, other_from)| (one.max(other), from.min(other_from)));
-    versions.extend(widest);
+/// Collapses pairs of a version and the threshold from which it may be gone (an expiry time, or an
+/// id for a clear) into one pair, to bound their memory. That pair has the highest version and the
+/// lowest threshold, so it allows every loss that any of them allowed.
+fn collapse<T: Ord + Copy>(pairs: &mut Vec<(Version, T)>) {
+    let Some((mut max_version, mut min_threshold)) = pairs.pop() else { return };
+    for (version, threshold) in pairs.drain(..) {
+        max_version = max_version.max(version);
+        min_threshold = min_threshold.min(threshold);
+    }
+    pairs.push((max_version, min_threshold));
 }
 
 /// Hashes a key with the version, value and expiry of an entry.
@@ -315,28 +334,31 @@ impl AckHistory {
     /// Notes an entry that a client wants written.
     pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
-        match (&entry.value, &entry.lineage) {
-            (None, None) => {
-                history.special_mut().deleting.insert(entry.version);
-            }
-            // An update may send several entries, and only the last one has an outcome.
-            (None, Some(_)) => {
-                let special = history.special_mut();
+
+        // Note a delete.
+        if entry.value.is_none() {
+            let special = history.special_mut();
+            if entry.lineage.is_none() {
+                special.deleting.insert(entry.version);
+            } else {
+                // An update may send several entries, and only the last one has an outcome.
                 special.deleted = special.deleted.max(Some(entry.version));
             }
-            (Some(_), _) => {}
         }
 
+        // Remember the entry's hash (KV-4). If it is known, the rest was done before.
         if !self.forgets_entries {
             let hash = hash(key, entry);
             if history.last_written == hash || self.overwritten.contains(&hash) {
                 return;
             }
-            let earlier = mem::replace(&mut history.last_written, hash);
-            if earlier != 0 {
-                self.overwritten.insert(earlier);
+            let previous_hash = mem::replace(&mut history.last_written, hash);
+            if previous_hash != 0 {
+                self.overwritten.insert(previous_hash);
             }
         }
+
+        // Note how the value can vanish without a delete: by expiry, or by a clear of its id.
         if let Some(expires) = entry.expires {
             history.special_mut().expiring.push((entry.version, expires));
         }
@@ -345,11 +367,12 @@ impl AckHistory {
             history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
         }
 
+        // Bound the memory of a long session.
         if self.forgets_entries
             && let Some(special) = &mut history.special
         {
-            summarize(&mut special.expiring);
-            summarize(&mut special.rewritten);
+            collapse(&mut special.expiring);
+            collapse(&mut special.rewritten);
         }
         if self.overwritten.len() > MAX_OVERWRITES {
             self.forgets_entries = true;
@@ -365,15 +388,18 @@ impl AckHistory {
     }
 
     /// Records an acknowledged write, unless a clear has superseded it.
-    pub fn acknowledged(&mut self, key: &Key, write: AckedWrite) {
-        if Some(write.version) > self.cleared_before {
-            let history = self.keys.get_or_insert_with(key, KeyHistory::default);
-            history.settle_delete(write.version);
-            // Acknowledgements need not come in the order of their versions.
-            if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
-                self.anomalies.on_newest(key, history.acked.as_ref());
-                self.holders.change(history.acked.insert(write), |_| {});
-            }
+    pub fn acknowledged(&mut self, key: &Key, mut write: AckedWrite) {
+        if Some(write.version) <= self.cleared_before {
+            return;
+        }
+        let history = self.keys.get_or_insert_with(key, KeyHistory::default);
+        history.settle_delete(write.version);
+
+        // Acknowledgements need not come in the order of their versions.
+        if history.acked.as_ref().is_none_or(|newest| newest.version < write.version) {
+            self.anomalies.on_newest(key, history.acked.as_ref());
+            write.holders = self.holders.intern(*write.holders);
+            history.acked = Some(write);
         }
     }
 
@@ -432,7 +458,9 @@ impl AckHistory {
     /// Notes that an operator has deleted all versions up to `before`.
     pub(in crate::cluster) fn on_cleared(&mut self, before: Version) {
         // Every new topology names the last clear, and most name the same as before.
-        if self.cleared_before.replace(before).unwrap_or(Version::ZERO) == before {
+        let previous = self.cleared_before.unwrap_or(Version::ZERO);
+        self.cleared_before = Some(before);
+        if previous == before {
             return;
         }
         for (_, history) in self.keys.iter_mut() {
@@ -484,29 +512,36 @@ impl AckHistory {
         }
     }
 
-    /// Notes that `node` was removed with all its data. `held` has the newest version of each key
-    /// on the other nodes.
+    /// Notes that `node` was removed with all its data. `remaining` has the newest version of each
+    /// key on the other nodes.
     ///
     /// Returns the keys that were lost with the node. No check asks for them again. A write that
     /// power losses had destroyed before does not count.
     pub(in crate::cluster) fn destroyed(
         &mut self,
         node: NodeId,
-        held: &BTreeMap<Key, Version>,
+        remaining: &BTreeMap<Key, Version>,
         now: Time,
     ) -> Vec<Key> {
-        let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
-        let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
-        keys.retain(|key| {
-            let Some(history) = self.keys.get_mut(key) else { return false };
-            if let Some(write) = &mut history.acked {
-                self.holders.unconfirm(write, node);
+        let intact_writes = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
+        let intact_keys: Vec<Key> = intact_writes.map(|(key, _)| key.clone()).collect();
+
+        let mut lost_keys = Vec::new();
+        for key in intact_keys {
+            let Some(history) = self.keys.get_mut(&key) else { continue };
+            let Some(write) = &mut history.acked else { continue };
+            self.holders.unconfirm(write, node);
+            if remaining.get(&key) >= Some(&write.version) {
+                continue;
             }
-            let lost = history.acked.take_if(|write| held.get(key) < Some(&write.version));
+
             // A lost tombstone matters only if an older version comes back without it.
-            lost.is_some_and(|write| !write.is_gone(now) || held.contains_key(key))
-        });
-        keys
+            if !write.is_gone(now) || remaining.contains_key(&key) {
+                lost_keys.push(key);
+            }
+            history.acked = None;
+        }
+        lost_keys
     }
 
     /// Records the effect of a power loss on a key, once the node has restarted.
@@ -631,9 +666,13 @@ impl AckHistory {
         version: Version,
     ) -> bool {
         let is_damaged = world.hosts.get(node).is_some_and(|host| host.was_disk_damaged);
-        let held =
-            || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
-        (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
+        if is_damaged
+            && let Some(snapshot) = self.crash_snapshots.get(&node)
+            && snapshot.versions.get(key) >= Some(&version)
+        {
+            return true;
+        }
+        self.has_lost(node, key, version)
     }
 
     /// Returns true if a read need not find `version`: power losses took it from a majority of the
@@ -663,7 +702,8 @@ impl AckHistory {
     }
 
     /// Returns true if power losses have taken a write from every node that confirmed it, or from
-    /// the key's only replica: the others that confirmed it have left the ring then.
+    /// the key's only replica. In the second case, any other node that confirmed it has left the
+    /// ring.
     pub(in crate::cluster) fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed().as_slice();
         let have_all_lost = !confirmed.is_empty()

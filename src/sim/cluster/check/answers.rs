@@ -1,8 +1,8 @@
 //! Tracks each operation from version assignment to outcome, and records it in the
 //! [ack history](super::ack_history).
 
-use kvsim_core::node::{ClientAnswer, ClientOp};
-use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
+use kvsim_core::node::{ClientAnswer, ClientOp, Node};
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::protocol::message::Reply;
 use kvsim_core::protocol::operation::{Effect, NodeList, Outcome};
@@ -61,15 +61,15 @@ impl Checkers {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a
-        // reopening.
-        let cleared = world.topology.record().cleared_before.time;
-        if cleared > world.now {
-            self.clear_outlived = cleared + MAX_AHEAD;
+        // A clear that follows a skew has a version in the future, and so have the writes after it,
+        // even once the cluster is reopened.
+        let clear_time = world.topology.record().cleared_before.time;
+        if clear_time > world.now {
+            self.clear_effects_end = clear_time + MAX_AHEAD;
         }
 
-        // The history trusts the node for the version only: the value comes from the client. That
-        // of an update follows from the old value, and is judged by what clients see (KV-14).
+        // The history trusts the node only for the version, and takes the value from the client.
+        // An update is the exception: its value depends on the old one, so KV-14 checks it.
         let client = if entry.lineage.is_none() { world.clients.open.get(&id) } else { None };
         let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
@@ -113,27 +113,16 @@ impl Checkers {
 
     /// Notes a late confirmation of a write, just before its receiver handles it.
     pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
-        let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope
-        else {
-            return;
-        };
+        let Envelope { from, to, request_id, .. } = *envelope;
+        let Body::Answer(Ok(Reply::Stored { .. })) = envelope.body else { return };
         let Some(process) = world.hosts.process(to) else { return };
-        if process.is_late(request_id) || !matches!(reply, Reply::Stored { .. }) {
+        if process.is_late(request_id) {
             return;
         }
 
         // The write was recorded when its client got the answer, so a later confirmation is added
         // here.
-        let of_task = process
-            .node
-            .task_of(&request_id)
-            .filter(|task| task.is_answered())
-            .and_then(|task| task.write());
-        let hints = process.node.hints();
-        let hint = hints.answered_by(from, request_id).and_then(|id| hints.kept(id));
-        let of_hint =
-            hint.filter(|(target, ..)| *target == from).map(|(_, key, version)| (key, version));
-        if let Some((key, version)) = of_task.or(of_hint)
+        if let Some((key, version)) = answered_write(&process.node, from, request_id)
             && world.keeps_confirmed(from, key)
         {
             self.acks.on_confirmed(key, version, from);
@@ -149,17 +138,23 @@ impl Checkers {
         has_held: HasHeld,
     ) {
         let key = &answer.key;
-        match (&answer.outcome, &answer.written) {
-            (Ok(Outcome::Stored { .. }), Some(entry)) => {
-                self.values.on_stored(key, entry.version, answer.level)
+
+        // Record the write, if there was one.
+        if let Some(entry) = &answer.written {
+            match answer.outcome {
+                Ok(Outcome::Stored { .. }) => {
+                    self.values.on_stored(key, entry.version, answer.level);
+                }
+                Ok(Outcome::Failed(_)) => {
+                    self.acks.on_failed(key, entry.version);
+                    self.values.on_failed(entry.version);
+                }
+                _ => {}
             }
-            (Ok(Outcome::Failed(_)), Some(entry)) => {
-                self.acks.on_failed(key, entry.version);
-                self.values.on_failed(entry.version);
-            }
-            _ => {}
         }
         self.record_write(world, node, answer);
+
+        // An entry whose id is below its version is an old value that was stored again.
         if let Ok(Outcome::Stored { .. } | Outcome::Found { .. }) = answer.outcome
             && let Some(entry) = &answer.written
             && entry.id() < entry.version
@@ -171,9 +166,10 @@ impl Checkers {
         // recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
         self.check_not_hidden(world, node, answer, client.started);
+
         // A failed condition returns the value, so it counts as a read.
-        if let (Ok(Outcome::Stored { .. }), Some(Effect::Unchanged(_))) =
-            (&answer.outcome, &answer.effect)
+        if let Ok(Outcome::Stored { .. }) = answer.outcome
+            && let Some(Effect::Unchanged(_)) = answer.effect
         {
             let found = answer.written.as_ref();
             self.acks.end_read(world, answer.operation, key, found, client.started);
@@ -189,7 +185,7 @@ impl Checkers {
 
     /// Returns the time after which clock skew no longer affects version order.
     pub fn versions_right_since(&self, world: &World) -> Time {
-        world.faults.clocks_right_since().max(self.clear_outlived)
+        world.faults.clocks_right_since().max(self.clear_effects_end)
     }
 
     /// Enters an acknowledged or indeterminate write in the ack history.
@@ -204,6 +200,7 @@ impl Checkers {
         let key = &answer.key;
         let now = world.now;
         match &answer.outcome {
+            // A failed condition has changed nothing.
             Ok(Outcome::Stored { .. }) if matches!(answer.effect, Some(Effect::Unchanged(_))) => {}
             Ok(Outcome::Stored { newer, .. }) => {
                 let write = acked_write(world, answer, entry);
@@ -224,6 +221,26 @@ impl Checkers {
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }
+}
+
+/// Returns the write that `replica` confirms by its reply to `request_id`, if `coordinator` has
+/// already answered the client or has sent the write as a hint.
+fn answered_write(
+    coordinator: &Node,
+    replica: NodeId,
+    request_id: RequestId,
+) -> Option<(&Key, Version)> {
+    if let Some(task) = coordinator.task_of(&request_id)
+        && task.is_answered()
+        && let Some(write) = task.write()
+    {
+        return Some(write);
+    }
+
+    let hints = coordinator.hints();
+    let hint_id = hints.answered_by(replica, request_id)?;
+    let (target, key, version) = hints.kept(hint_id)?;
+    if target == replica { Some((key, version)) } else { None }
 }
 
 /// Returns the other replicas of `key`, or none if `node` is not a replica itself.

@@ -16,21 +16,17 @@ use crate::cluster::world::World;
 /// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which
 /// counts too.
 pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Option<u64> {
-    let is_full = world.hosts.get(node).is_some_and(|host| host.full_disk().is_some());
-    let gossiped = if is_full {
-        world.hosts.agent(node).map(|agent| agent.membership().incarnation())
-    } else {
-        None
+    let durable_incarnation = match world.hosts.store(node) {
+        // If the last incarnation is synced, no image has to be opened.
+        Some(store) if is_synced(world, node, store.incarnation_end()) => Some(store.incarnation()),
+        _ => after_power_loss(world, node).map(|(.., incarnation)| incarnation),
     };
 
-    // If the last incarnation is synced, no image has to be opened.
-    let synced =
-        world.hosts.store(node).filter(|store| is_synced(world, node, store.incarnation_end()));
-    let durable = match synced {
-        Some(store) => Some(store.incarnation()),
-        None => after_power_loss(world, node).map(|(.., incarnation)| incarnation),
-    };
-    durable.max(gossiped)
+    let is_full = world.hosts.get(node).is_some_and(|host| host.full_disk().is_some());
+    if is_full && let Some(agent) = world.hosts.agent(node) {
+        return durable_incarnation.max(Some(agent.membership().incarnation()));
+    }
+    durable_incarnation
 }
 
 /// Returns the data, the promises and the incarnation that a node would find if its power failed
@@ -41,6 +37,8 @@ pub(in crate::cluster) fn after_power_loss(
 ) -> Option<(Store, VoterPromises, u64)> {
     let (store, state) =
         world.dir.after_power_loss(&world.hosts.get(node)?.label, world.store_options())?;
+    // A ballot that does not decode is a lost vote, to the node as well, so the disk backs no
+    // promise. The checks then report any vote that the node sends; `None` would skip them.
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }
@@ -51,14 +49,16 @@ pub(in crate::cluster) fn is_synced(
     node: NodeId,
     end: Option<(Arc<str>, u64)>,
 ) -> bool {
-    let (Some(host), Some((file, offset))) = (world.hosts.get(node), end) else { return false };
+    let Some(host) = world.hosts.get(node) else { return false };
+    let Some((file, offset)) = end else { return false };
     world.dir.synced(&host.label, &file) >= Some(offset)
 }
 
 /// Returns the promises that a store has handed to the operating system; `None` while newer ones
 /// are staged.
 pub fn written_promises(store: &Store) -> Option<VoterPromises> {
-    decode_promises(&store.written_ballot().ok()??)
+    let Ok(Some(ballot)) = store.written_ballot() else { return None };
+    decode_promises(&ballot)
 }
 
 fn decode_promises(bytes: &[u8]) -> Option<VoterPromises> {

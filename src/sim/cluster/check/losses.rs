@@ -13,9 +13,10 @@ use kvsim_core::storage::store::Lookup;
 use kvsim_core::types::{Key, Level, NodeId, TokenRange, Version};
 
 use super::Checkers;
-use super::ack_history::{Destruction, UnsyncedLoss};
+use super::ack_history::{CrashSnapshot, Destruction, UnsyncedLoss};
 use super::disks::incarnation_on_disk;
 use super::rules::asked;
+use super::truth::knows_deleted;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::Crash;
 
@@ -23,30 +24,33 @@ impl Checkers {
     /// Notes what a node holds, if its disk is about to lose some of it.
     pub(super) fn before_crash(&mut self, world: &World, node: NodeId, crash: Crash) {
         if crash != Crash::Kill {
-            let held = self.versions_and_floors_at(world, node);
-            self.acks.held_at_power_loss.insert(node, (Arc::clone(&world.topology), held));
+            let topology = Arc::clone(&world.topology);
+            let versions = self.versions_and_floors_at(world, node);
+            self.acks.crash_snapshots.insert(node, CrashSnapshot { topology, versions });
         }
     }
 
     /// Notes what a restarted node has lost to a power loss or a corrupt disk.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
-        let Some((topology, held)) = self.acks.held_at_power_loss.remove(&node) else { return };
-        let kept = self.versions_and_floors_at(world, node);
-        for (key, had) in held {
-            let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
-            let quorum = asked(Level::Quorum, topology.replicas(key.token()));
-            let was_only_replica = quorum == 1 && topology.is_replica(node, key.token());
-            self.acks.on_power_loss(
-                key,
-                UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware },
-            );
+        let Some(snapshot) = self.acks.crash_snapshots.remove(&node) else { return };
+
+        // Compare each key's version before the crash with its version now.
+        let versions_now = self.versions_and_floors_at(world, node);
+        for (key, had) in snapshot.versions {
+            let kept = versions_now.get(&key).copied().unwrap_or(Version::ZERO);
+            let quorum = asked(Level::Quorum, snapshot.topology.replicas(key.token()));
+            let was_only_replica = quorum == 1 && snapshot.topology.is_replica(node, key.token());
+            let loss = UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware };
+            self.acks.on_power_loss(key, loss);
         }
 
-        let damaged = self
-            .acks
-            .acked()
-            .filter(|(key, write)| self.acks.losses(key, write.version).next().is_some());
-        let keys = damaged.map(|(key, _)| key.clone()).collect();
+        // An acknowledged write that has lost a copy may have lost its last one.
+        let mut keys = Vec::new();
+        for (key, write) in self.acks.acked() {
+            if self.acks.losses(key, write.version).next().is_some() {
+                keys.push(key.clone());
+            }
+        }
         self.count_lost_writes(world, keys, &[], Destruction::Disk);
     }
 
@@ -58,32 +62,33 @@ impl Checkers {
         leaving: &[NodeId],
         cause: Destruction,
     ) {
-        let staying = world.hosts.ids().filter(|node| !leaving.contains(node));
-        let (readable, unreadable): (Vec<NodeId>, Vec<NodeId>) =
-            staying.partition(|node| world.hosts.is_readable(**node));
+        let staying_nodes = world.hosts.ids().filter(|node| !leaving.contains(node));
+        let (readable_nodes, unreadable_nodes): (Vec<NodeId>, Vec<NodeId>) =
+            staying_nodes.partition(|node| world.hosts.is_readable(**node));
         let now = world.latest_clock();
 
+        // Find the keys whose write is on no readable node, and the newest version that is left.
         let mut surviving = BTreeMap::new();
         for key in keys {
             let Some(write) = self.acks.newest(&key) else { continue };
-            let held = readable.iter().filter_map(|node| world.hosts.version_at(*node, &key)).max();
-            let has_purged = |node: &NodeId| {
-                let replica = world.hosts.sound_replica(*node);
-                replica.is_some_and(|it| it.knows_deleted(&key, write.version).is_some())
-            };
-            let is_purged = write.is_gone(now) && readable.iter().any(has_purged);
-            if held < Some(write.version) && !is_purged {
-                surviving.insert(key, held);
+            let newest_copy =
+                readable_nodes.iter().filter_map(|node| world.hosts.version_at(*node, &key)).max();
+            let has_purged = |node: &NodeId| knows_deleted(world, *node, &key, write.version);
+            let is_purged = write.is_gone(now) && readable_nodes.iter().any(has_purged);
+            if newest_copy < Some(write.version) && !is_purged {
+                surviving.insert(key, newest_copy);
             }
         }
-        // Reading the disks of the other nodes is slow, and rarely needed.
+
+        // The other nodes may still have those writes on disk. Reading it is slow, and rarely
+        // needed.
         if surviving.is_empty() {
             return;
         }
-        for node in unreadable {
+        for node in unreadable_nodes {
             for (key, version) in self.versions_while_down(world, node) {
-                if let Some(held) = surviving.get_mut(&key) {
-                    *held = (*held).max(Some(version));
+                if let Some(newest_copy) = surviving.get_mut(&key) {
+                    *newest_copy = (*newest_copy).max(Some(version));
                 }
             }
         }
@@ -115,7 +120,7 @@ impl Checkers {
     }
 
     pub(super) fn before_removal(&mut self, world: &World, node: NodeId) {
-        self.acks.held_at_power_loss.remove(&node);
+        self.acks.crash_snapshots.remove(&node);
         if node >= world.topology.record().next_node {
             // It never became a member, so the next joiner gets its id.
             self.keep_incarnation(world, node);
@@ -125,7 +130,7 @@ impl Checkers {
     /// Saves the incarnation on a disk that is about to lose it.
     pub(super) fn keep_incarnation(&mut self, world: &World, node: NodeId) {
         let incarnation = incarnation_on_disk(world, node).unwrap_or_default();
-        let highest = self.had_incarnations.entry(node).or_default();
+        let highest = self.former_incarnations.entry(node).or_default();
         *highest = incarnation.max(*highest);
     }
 
@@ -138,15 +143,24 @@ impl Checkers {
             self.forget_lost_writes();
         }
 
-        match (before.stage(), world.topology.stage()) {
-            (Some(Stage::Retiring), None) => {
-                self.removed_by_force.clone_from(&before.record().dead);
-                self.acks.on_moved(|key| move_of(before, key).map(|to| to.old.without(&to.new)))
-            }
-            (Some(_), None) => {
-                self.acks.on_aborted(|key| move_of(before, key).map(|to| to.new.without(&to.old)))
-            }
-            _ => {}
+        // Nodes drop copies only when a ring change ends.
+        let Some(last_stage) = before.stage() else { return };
+        if world.topology.stage().is_some() {
+            return;
+        }
+        if last_stage == Stage::Retiring {
+            // The change is complete, so the former owners drop their copies.
+            self.removed_by_force.clone_from(&before.record().dead);
+            self.acks.on_moved(|key| {
+                let RangeMove { old, new, .. } = move_of(before, key)?;
+                Some(old.without(new))
+            });
+        } else {
+            // The change was aborted, so the nodes that were to become owners drop theirs.
+            self.acks.on_aborted(|key| {
+                let RangeMove { old, new, .. } = move_of(before, key)?;
+                Some(new.without(old))
+            });
         }
     }
 
@@ -154,6 +168,8 @@ impl Checkers {
     /// lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
+
+        // Find the newest version of each key on the nodes that stay.
         let mut remaining = world.hosts.newest_versions(nodes);
         for &node in world.hosts.ids() {
             // The nodes that are up are counted already.
@@ -166,18 +182,20 @@ impl Checkers {
             }
         }
 
-        let missing =
+        // Count the acknowledged writes that are not among them as anomalies.
+        let missing_writes =
             self.acks.acked().filter(|(key, write)| remaining.get(key) < Some(&write.version));
-        let keys = missing.map(|(key, _)| key.clone()).collect();
+        let keys = missing_writes.map(|(key, _)| key.clone()).collect();
         self.count_lost_writes(world, keys, nodes, Destruction::ForcedRemoval);
 
-        let mut lost: Vec<Key> = nodes
-            .iter()
-            .flat_map(|node| self.acks.destroyed(*node, &remaining, world.now))
-            .collect();
-        lost.sort_unstable();
+        // Stop expecting them.
+        let mut lost_keys = Vec::new();
+        for &node in nodes {
+            lost_keys.extend(self.acks.destroyed(node, &remaining, world.now));
+        }
+        lost_keys.sort_unstable();
         self.forget_lost_writes();
-        lost
+        lost_keys
     }
 
     /// Returns the versions on the disk of a node that is down, and the writes that it confirmed
@@ -189,8 +207,8 @@ impl Checkers {
             None => Vec::new(),
         };
 
-        if let Some((_, held)) = self.acks.held_at_power_loss.get(&node) {
-            for (key, version) in held {
+        if let Some(snapshot) = self.acks.crash_snapshots.get(&node) {
+            for (key, version) in &snapshot.versions {
                 if self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node)) {
                     versions.push((key.clone(), *version));
                 }

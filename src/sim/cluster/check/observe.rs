@@ -22,7 +22,7 @@ pub(in crate::cluster) struct ProcessNotes {
     /// The value reads served. Must match the store's own counter (STAT-1).
     pub values_read: u64,
     /// The corrupt messages received. Must match the number that the agent dropped (MEM-5).
-    pub damaged_heard: u64,
+    pub corrupt_messages: u64,
 }
 
 impl Checkers {
@@ -31,20 +31,19 @@ impl Checkers {
         match observation {
             Observation::Played => self.on_played(),
 
-            // The store has counted a read that its disk has failed.
-            Observation::Sent {
-                envelope: Envelope { body: Body::Answer(Err(Refusal::Stopped)), .. },
-                ..
-            } => {}
-            // Any other refused get has read no value.
-            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(_)), .. }, .. } => {
-                self.reader = None
+            // A refused get has read no value, so it is not counted. A get that the disk has failed
+            // is the exception, because the store has counted it.
+            Observation::Sent { envelope, .. } => {
+                if let Body::Answer(Err(refusal)) = &envelope.body
+                    && !matches!(refusal, Refusal::Stopped)
+                {
+                    self.reader = None;
+                }
             }
-            Observation::Duplicated(Envelope {
-                body: Body::Request(Request::Put { entry, .. }),
-                ..
-            }) => {
-                self.values.duplicated.insert(entry.version);
+            Observation::Duplicated(envelope) => {
+                if let Body::Request(Request::Put { entry, .. }) = &envelope.body {
+                    self.values.duplicated.insert(entry.version);
+                }
             }
             Observation::Lost { envelope, cause: LossCause::TooLong, .. } => {
                 self.on_too_long(world, envelope)
@@ -60,18 +59,7 @@ impl Checkers {
                 self.on_applied(world, answer)
             }
 
-            Observation::Requested { id, client: PendingClient { coordinator, request, .. } } => {
-                self.values.on_request(id.0, &request.key, request.level);
-                if let ClientOp::Get | ClientOp::Change { .. } = request.op {
-                    self.acks.start_read(id, &request.key);
-                }
-                // It names its entry only after a round trip, in which later writes may have ended.
-                if let ClientOp::Change { .. } = request.op {
-                    let replicas = world.topology.replicas(request.key.token()).as_slice();
-                    let replicas = replicas.iter().copied().collect();
-                    self.on_write_start(world, *coordinator, id, &request.key, replicas);
-                }
-            }
+            Observation::Requested { id, client } => self.on_requested(world, id, client),
             Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
             Observation::Answered { id, client, .. } => {
                 self.acks.anomalies.on_answered(id);
@@ -80,7 +68,7 @@ impl Checkers {
 
             Observation::HostRemoving(node) => self.before_removal(world, node),
             Observation::ProcessStarted { node, .. } => {
-                _ = self.processes.insert(node, ProcessNotes::default())
+                self.processes.insert(node, ProcessNotes::default());
             }
             Observation::ProcessEnding(node) => self.before_process_end(world, node),
             Observation::ProcessEnded { node, .. } => _ = self.processes.remove(&node),
@@ -98,7 +86,7 @@ impl Checkers {
                 ..
             } if origin.is_repair() => {
                 // Replicas must be equal only after a repair that has left out no node.
-                self.equal_since = if moved.left_out.is_empty() {
+                self.last_full_repair = if moved.left_out.is_empty() {
                     Some((started, world.topology.epoch()))
                 } else {
                     None
@@ -108,6 +96,23 @@ impl Checkers {
         }
     }
 
+    fn on_requested(&mut self, world: &World, id: OperationId, client: &PendingClient) {
+        let request = &client.request;
+        self.values.on_request(id.0, &request.key, request.level);
+        if let ClientOp::Get | ClientOp::Change { .. } = request.op {
+            self.acks.start_read(id, &request.key);
+        }
+
+        // An update gets its version only after a round trip, in which later writes may have ended.
+        // So its start is noted now.
+        if let ClientOp::Change { .. } = request.op {
+            let replicas = world.topology.replicas(request.key.token()).as_slice();
+            let replicas = replicas.iter().copied().collect();
+            self.on_write_start(world, client.coordinator, id, &request.key, replicas);
+        }
+    }
+
+    /// Counts the value read of the event that has just ended, if there was one.
     fn on_played(&mut self) {
         if let Some(reader) = self.reader.take()
             && let Some(notes) = self.processes.get_mut(&reader)
@@ -133,7 +138,7 @@ impl Checkers {
             Body::Answer(_) => self.on_replica_answer(world, envelope),
             Body::Agent(_) if is_damaged => {
                 if let Some(notes) = self.processes.get_mut(&envelope.to) {
-                    notes.damaged_heard += 1;
+                    notes.corrupt_messages += 1;
                 }
             }
             _ => {}
@@ -142,15 +147,12 @@ impl Checkers {
 
     /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
     fn on_too_long(&mut self, world: &World, envelope: &Envelope) {
-        let name = envelope.name();
+        let subject = format!("sends '{}'", envelope.name());
         let bytes = envelope.body.data_bytes();
         let limit = world.test_options.limits.frame_bytes;
         let found = format!("{bytes} bytes of keys and values");
         let expected = format!("a message within the frame limit of {limit} bytes");
-        self.report(
-            world,
-            [Violation::new(Invariant::Av2, format!("sends '{name}'"), found, expected)
-                .by(&[envelope.from])],
-        );
+        let violation = Violation::new(Invariant::Av2, subject, found, expected);
+        self.report(world, [violation.by(&[envelope.from])]);
     }
 }

@@ -42,8 +42,8 @@ pub fn asked(level: Level, owners: &Replicas) -> usize {
 pub fn shortfall(level: Level, owners: &Replicas, holds: impl Holds) -> Option<(usize, usize)> {
     let needed = needed(level, owners);
     // Asking a node may mean reading its disk, so no more are asked than necessary.
-    let having = owners.as_slice().iter().filter(|node| holds(**node)).take(needed).count();
-    if having < needed { Some((having, needed)) } else { None }
+    let holders = owners.as_slice().iter().filter(|node| holds(**node)).take(needed).count();
+    if holders < needed { Some((holders, needed)) } else { None }
 }
 
 /// Returns true for the levels that are a majority of any number of replicas.

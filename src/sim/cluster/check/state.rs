@@ -9,8 +9,6 @@ mod control_plane;
 mod copies;
 mod rings;
 
-use std::fmt::Display;
-
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Invariant, Violation};
@@ -20,19 +18,21 @@ use super::ack_history::MAX_FINDINGS;
 use super::rules::shown;
 use crate::api::stage_name;
 use crate::api::summary::down_note;
-use crate::api::{CheckReport, MessageCounts, QueueCounts};
+use crate::api::{CheckReport, QueueCounts};
 use crate::cluster::world::World;
 
 impl CheckReport {
-    /// Records that a `check`, named after its invariants, has covered a number of things and found
+    /// Records that a `check`, named after its invariants, has covered `count` items and found
     /// these violations.
     fn add(
         &mut self,
         check: &'static str,
-        things: u64,
+        count: u64,
         violations: impl IntoIterator<Item = Violation>,
     ) {
-        self.checked.push((check, things));
+        self.checked.push((check, count));
+
+        // List the first violations. One more stands for all the rest, and gives their number.
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
         if let Some(next) = violations.next() {
@@ -40,19 +40,19 @@ impl CheckReport {
         }
     }
 
-    /// Records one result for each thing checked: its violation, or `None`.
+    /// Records one result for each item checked: its violation, or `None`.
     fn add_each(
         &mut self,
         check: &'static str,
         results: impl IntoIterator<Item = Option<Violation>>,
     ) {
-        let mut things = 0;
+        let mut count = 0;
         let mut violations = Vec::new();
         for result in results {
-            things += 1;
+            count += 1;
             violations.extend(result);
         }
-        self.add(check, things, violations);
+        self.add(check, count, violations);
     }
 }
 
@@ -74,16 +74,16 @@ pub(in crate::cluster) struct StateCheck<'a> {
 type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
 
 impl StateCheck<'_> {
-    /// Calls `goes_on` with the percent done before each long step. Stops with `None` if it returns
-    /// false.
-    pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
+    /// Runs all checks. Calls `should_continue` with the percent done before each long step, and
+    /// stops with `None` if it returns false.
+    pub fn run(mut self, should_continue: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
         // Each log is read twice, and a last step compares the copies.
         let steps = 2 * self.world.hosts.processes().count() + 1;
         let mut done = 0;
         let next_step = &mut || {
             let percent = (100 * done / steps) as u8;
             done += 1;
-            if goes_on(percent) { Some(()) } else { None }
+            if should_continue(percent) { Some(()) } else { None }
         };
 
         // Violations that were found as they happened come first, since they are nearer to the
@@ -102,7 +102,7 @@ impl StateCheck<'_> {
             unchecked,
             violations,
             anomalies: self.checkers.acks.anomalies.counts(),
-            notes: self.check_limits(),
+            notes: self.limitations(),
         };
 
         self.check_rings(&mut report);
@@ -116,15 +116,16 @@ impl StateCheck<'_> {
     }
 
     /// Returns a note for each circumstance that limits the check.
-    fn check_limits(&self) -> Vec<String> {
+    fn limitations(&self) -> Vec<String> {
         let world = self.world;
-        let one = "data that only it holds is not checked";
-        let many = "data that only they hold is not checked";
-        let mut notes: Vec<_> =
-            down_note(&world.hosts.down_nodes(), one, many).into_iter().collect();
+        let one_down = "data that only it holds is not checked";
+        let many_down = "data that only they hold is not checked";
+        let mut notes = down_note(&world.hosts.down_nodes(), one_down, many_down);
         for (id, label, _) in world.hosts.running() {
             if !world.hosts.is_readable(id) {
-                notes.push(failed_log(label));
+                notes.push(format!(
+                    "the log of {label} has failed, so it is not checked until the node restarts"
+                ));
             }
         }
 
@@ -164,88 +165,115 @@ impl StateCheck<'_> {
     }
 
     /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a
-    /// result for each pair.
+    /// result for each comparison.
     fn check_counters(&self) -> Vec<Option<Violation>> {
-        let world = self.world;
-        let hints = &self.hints;
-        let accounted = hints.ended.values().sum::<u64>() + hints.pending;
-        let mut results = vec![unequal(
-            Invariant::Hint1,
-            &"hints created",
-            hints.created,
-            accounted,
-            "delivered + expired + dropped + pending",
-        )];
-        let mut equal = |counter: &dyn Display, found: u64, expected: u64, source: &str| {
-            results.push(unequal(Invariant::Stat1, counter, found, expected, source));
-        };
-
-        // Every message was delivered or dropped, or is still on its way.
-        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } =
-            world.network.counts();
-        let accounted = delivered + dropped + in_flight;
-        equal(
-            &"messages sent + duplicated",
-            sent + duplicated,
-            accounted,
-            "delivered + dropped + in flight",
-        );
-        let queued = world
-            .queue
-            .iter()
-            .chain(world.faults.waiting())
-            .filter(|event| event.is_in_flight())
-            .count();
-        equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
-
-        // Every request that reached a busy node has left its queue, or is still in it.
-        if world.config.capacity.is_some() {
-            let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } =
-                world.queue_counts();
-            let accounted = served + copies + overflowed + shed + lost_by_kill + queued;
-            let sum = "served + copies + overflowed + shed + lost by kill + queued";
-            equal(&"requests that reached a queue", arrived, accounted, sum);
+        let mut equations = Vec::from(self.message_equations());
+        if self.world.config.capacity.is_some() {
+            equations.push(self.queue_equation());
         }
+        equations.extend(self.operation_equations());
+        equations.extend(self.read_equations());
 
-        // Every operation has one outcome, and the metrics count it too.
-        let counts = world.clients.counts();
-        let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
-        equal(
-            &"operations issued",
-            counts.issued,
-            accounted,
-            "ok + failed + indeterminate + in flight",
-        );
+        let mut results = vec![self.hint_equation().check(Invariant::Hint1)];
+        results.extend(equations.iter().map(|equation| equation.check(Invariant::Stat1)));
+        results
+    }
+
+    /// Every hint has ended, or is still pending.
+    fn hint_equation(&self) -> Equation {
+        Equation {
+            counter: "hints created".to_owned(),
+            found: self.hints.created,
+            expected: self.hints.ended.values().sum::<u64>() + self.hints.pending,
+            source: "delivered + expired + dropped + pending",
+        }
+    }
+
+    /// Every message was delivered or dropped, or is still on its way.
+    fn message_equations(&self) -> [Equation; 2] {
+        let counts = self.world.network.counts();
+        let events = self.world.queue.iter().chain(self.world.faults.waiting());
+        [
+            Equation {
+                counter: "messages sent + duplicated".to_owned(),
+                found: counts.sent + counts.duplicated,
+                expected: counts.delivered + counts.dropped + counts.in_flight,
+                source: "delivered + dropped + in flight",
+            },
+            Equation {
+                counter: "messages in flight".to_owned(),
+                found: counts.in_flight,
+                expected: events.filter(|event| event.is_in_flight()).count() as u64,
+                source: "queued + waiting at paused nodes",
+            },
+        ]
+    }
+
+    /// Every request that reached a busy node has left its queue, or is still in it.
+    fn queue_equation(&self) -> Equation {
+        let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } =
+            self.world.queue_counts();
+        Equation {
+            counter: "requests that reached a queue".to_owned(),
+            found: arrived,
+            expected: served + copies + overflowed + shed + lost_by_kill + queued,
+            source: "served + copies + overflowed + shed + lost by kill + queued",
+        }
+    }
+
+    /// Every operation has one outcome, and the metrics count it too.
+    fn operation_equations(&self) -> Vec<Equation> {
+        let counts = self.world.clients.counts();
+        let mut equations = vec![Equation {
+            counter: "operations issued".to_owned(),
+            found: counts.issued,
+            expected: counts.ok + counts.failed + counts.indeterminate + counts.in_flight,
+            source: "ok + failed + indeterminate + in flight",
+        }];
+
         let totals =
             [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
-        for ((status, total), sum) in totals.into_iter().zip(self.operations) {
-            equal(
-                &format_args!("operations {status}"),
-                total,
-                sum,
-                "sum per coordinator + those without one",
-            );
+        for ((status, total), metrics_sum) in totals.into_iter().zip(self.operations) {
+            equations.push(Equation {
+                counter: format!("operations {status}"),
+                found: total,
+                expected: metrics_sum,
+                source: "sum per coordinator + those without one",
+            });
         }
+        equations
+    }
 
-        // The stores count the same reads as the checkers have seen.
-        let mut reads = 0;
-        let mut served = 0;
-        for (id, label, process) in world.hosts.running() {
+    /// Every read is a cache hit or a miss, and the stores count the same reads as the checkers.
+    fn read_equations(&self) -> Vec<Equation> {
+        let mut equations = Vec::new();
+        let mut store_reads = 0;
+        let mut observed_reads = 0;
+        for (id, label, process) in self.world.hosts.running() {
             let stats = process.replica().store().stats();
-            equal(
-                &format_args!("{label}: reads"),
-                stats.reads,
-                stats.hits + stats.misses,
-                "hits + misses",
-            );
+            equations.push(Equation {
+                counter: format!("{label}: reads"),
+                found: stats.reads,
+                expected: stats.hits + stats.misses,
+                source: "hits + misses",
+            });
+
             // A failed log counts reads that it does not serve.
-            if world.hosts.is_readable(id) {
-                reads += stats.reads;
-                served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
+            if self.world.hosts.is_readable(id) {
+                store_reads += stats.reads;
+                if let Some(notes) = self.checkers.processes.get(&id) {
+                    observed_reads += notes.values_read;
+                }
             }
         }
-        equal(&"reads of all nodes", reads, served, "reads that the cluster has served");
-        results
+
+        equations.push(Equation {
+            counter: "reads of all nodes".to_owned(),
+            found: store_reads,
+            expected: observed_reads,
+            source: "reads that the cluster has served",
+        });
+        equations
     }
 
     /// Stale reads (KV-3), hidden writes (KV-10) and late replies (KV-11) were checked at each
@@ -272,9 +300,10 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 
     let mut stores = 0;
     let mut violations = Vec::new();
-    for (id, label, process) in
-        world.hosts.running().filter(|(id, ..)| world.hosts.is_readable(*id))
-    {
+    for (id, label, process) in world.hosts.running() {
+        if !world.hosts.is_readable(id) {
+            continue;
+        }
         next_step()?;
         stores += 1;
         match process.replica().store().verify() {
@@ -298,7 +327,7 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 /// keeps it.
 fn check_hints(world: &World, report: &mut CheckReport) {
     let mut results = Vec::new();
-    for (_, keeper, process) in world.hosts.running() {
+    for (_, label, process) in world.hosts.running() {
         let topology = process.replica().topology();
         // During a ring change the replicas differ from stage to stage, so only a stable ring is
         // checked.
@@ -309,7 +338,7 @@ fn check_hints(world: &World, report: &mut CheckReport) {
             let violation = if topology.is_replica(target, key.token()) {
                 None
             } else {
-                let subject = format!("{keeper}: keeps a hint for {}", shown(key));
+                let subject = format!("{label}: keeps a hint for {}", shown(key));
                 let found = format!("the target {}", world.hosts.label(target));
                 Some(Violation::new(Invariant::Hint2, subject, found, "a replica of the key"))
             };
@@ -319,22 +348,24 @@ fn check_hints(world: &World, report: &mut CheckReport) {
     report.add_each("HINT-2", results);
 }
 
-/// Compares a counter with the value that is `expected` from another `source`.
-fn unequal(
-    invariant: Invariant,
-    counter: &dyn Display,
+/// A counter, and the value that it must have according to another source.
+struct Equation {
+    counter: String,
     found: u64,
     expected: u64,
-    source: &str,
-) -> Option<Violation> {
-    if found == expected {
-        return None;
-    }
-    Some(Violation::new(invariant, counter, found, format!("{expected} ({source})")))
+    /// Describes where `expected` comes from.
+    source: &'static str,
 }
 
-fn failed_log(label: &str) -> String {
-    format!("the log of {label} has failed, so it is not checked until the node restarts")
+impl Equation {
+    /// Returns a violation of `invariant` if the two values differ.
+    fn check(&self, invariant: Invariant) -> Option<Violation> {
+        let Equation { counter, found, expected, source } = self;
+        if found == expected {
+            return None;
+        }
+        Some(Violation::new(invariant, counter, found, format!("{expected} ({source})")))
+    }
 }
 
 /// Invariants that only an observer of every event can check.

@@ -5,7 +5,7 @@ use kvsim_core::protocol::agent::{Agent, AgentOptions};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::types::{Duration, Epoch, NodeId, Time};
+use kvsim_core::types::{Duration, Epoch, Key, NodeId, Time, Version};
 
 use super::rules::election::VoterPromises;
 use super::rules::membership::MemberBelief;
@@ -15,65 +15,79 @@ use crate::cluster::world::World;
 /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to
 /// refute any death.
 pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
-    let is_long_ago = |since| world.has_passed(since, belief_bound(world));
-    let is_running = |node| {
-        let started = world.hosts.process(node).map(|process| process.started);
-        started.is_some_and(is_long_ago)
-            && world.hosts.is_readable(node)
-            && world.faults.is_prompt(node)
-    };
-    // A node that is out of the ring gets no gossip. Without a leader to end its change, it keeps
-    // running.
-    let can_hear = || !is_removed(&world.topology, observer);
-    world.network_sound_since().is_some_and(is_long_ago)
-        && is_running(observer)
-        && is_running(node)
-        && can_hear()
+    let Some(network_sound_since) = world.network_sound_since() else { return false };
+    let bound = belief_bound(world);
+    world.has_passed(network_sound_since, bound)
+        && is_healthy_for(world, observer, bound)
+        && is_healthy_for(world, node, bound)
+        // A node that is out of the ring gets no gossip. Without a leader to end its change, it
+        // keeps running.
+        && !is_removed(&world.topology, observer)
+}
+
+/// Returns true if a node has been up for the time `bound`, and no fault impairs it now.
+fn is_healthy_for(world: &World, node: NodeId, bound: Duration) -> bool {
+    let Some(process) = world.hosts.process(node) else { return false };
+    world.has_passed(process.started, bound)
+        && world.hosts.is_readable(node)
+        && world.faults.is_unimpaired(node)
 }
 
 /// MEM-1: returns true if `node` has been down, without other faults, for long enough that
 /// `observer` must know.
 pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId) -> bool {
     let is_down = world.hosts.get(node).is_some_and(|host| host.process.is_none());
+    if !is_down {
+        return false;
+    }
     // A node outside the ring gets no gossip.
-    let can_hear = || world.topology.label(observer).is_some() && !world.hosts.is_down(observer);
-    is_down && can_hear() && is_calm_for(world, belief_bound(world))
+    let gets_gossip = world.topology.label(observer).is_some() && !world.hosts.is_down(observer);
+    gets_gossip && is_calm_for(world, belief_bound(world))
 }
 
-/// ELECT-3: returns the voters if they must have a leader by now, else none.
+/// ELECT-3: returns the voters if they must have a leader by now, or else an empty slice.
 ///
-/// They need time, and a majority: also by each topology that a node has accepted and none knows to
-/// be committed.
+/// An election needs a period without faults, and a majority of every set of voters that may have a
+/// say in it.
 pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
-    if !is_calm_for(world, ELECTION_BOUND) {
+    let voters = &world.topology.record().voters;
+    if !is_calm_for(world, ELECTION_BOUND) || !can_elect(world, voters) {
         return &[];
     }
 
-    // A node that has lost its log does not know that it votes until it hears so.
-    let knows = |voter: &NodeId| {
-        world.hosts.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0))
-    };
-    let can_elect = |voters: &[NodeId]| {
-        voters.is_empty() || (world.missing_of(voters).is_empty() && voters.iter().all(knows))
-    };
+    // Find the newest epoch that a running node knows to be committed. It may be behind the true
+    // one, because a leader can crash before any node has noted its commit.
+    let mut committed_epoch = Epoch(0);
+    for (_, agent) in world.hosts.agents() {
+        committed_epoch = committed_epoch.max(agent.election().committed().epoch());
+    }
 
-    let committed = world
-        .hosts
-        .agents()
-        .map(|(_, agent)| agent.election().committed().epoch())
-        .max()
-        .unwrap_or_default();
-    let accepted = world
-        .hosts
-        .agents()
-        .filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
-    let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
-    // A leader may crash before any node has noted its commit. Then the former voters are needed
-    // once more.
-    let mut other_voters =
-        open.flat_map(|open| [&open.topology.record().voters[..], &open.former[..]]);
-    let voters = &world.topology.record().voters;
-    if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
+    // A node that has accepted a later proposal needs majorities of both its new and its former
+    // voters.
+    for (_, agent) in world.hosts.agents() {
+        let Some(proposal) = &agent.election().hard_state().accepted else { continue };
+        if proposal.topology.epoch() <= committed_epoch {
+            continue;
+        }
+        let new_voters = &proposal.topology.record().voters;
+        if !can_elect(world, new_voters) || !can_elect(world, &proposal.former) {
+            return &[];
+        }
+    }
+    voters
+}
+
+/// Returns true if a majority of `voters` can vote, and every running one knows that it is a voter.
+/// An empty set needs no majority.
+fn can_elect(world: &World, voters: &[NodeId]) -> bool {
+    if voters.is_empty() {
+        return true;
+    }
+    // A node that has lost its log does not know that it is a voter until it adopts a topology.
+    let lacks_topology = |voter: &NodeId| {
+        world.hosts.agent(*voter).is_some_and(|agent| agent.adopted().epoch() == Epoch(0))
+    };
+    world.missing_voters_among(voters).is_empty() && !voters.iter().any(lacks_topology)
 }
 
 /// Returns true if nothing was lost, delayed, started or stopped for the time `bound`. The bounds
@@ -112,6 +126,12 @@ pub(in crate::cluster) fn leaders(world: &World) -> impl Iterator<Item = (NodeId
 /// Returns true if `node` is a former member in this topology.
 pub fn is_removed(topology: &Topology, node: NodeId) -> bool {
     node < topology.record().next_node && topology.label(node).is_none()
+}
+
+/// Returns true if `node` is up, is not recovering, and knows that `version` of `key` was deleted.
+pub(super) fn knows_deleted(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    let Some(replica) = world.hosts.sound_replica(node) else { return false };
+    replica.knows_deleted(key, version).is_some()
 }
 
 /// Returns the view of an agent, ordered by node.

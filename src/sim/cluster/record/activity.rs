@@ -19,7 +19,6 @@ use crate::cluster::world::observation::Observation;
 /// The events so far.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct ActivityLog {
-    /// For each belief and each node, the observers that came to hold it, and when.
     beliefs: BTreeMap<Belief, Subjects>,
     elections: u64,
     /// The last winner of an election.
@@ -30,6 +29,7 @@ pub(in crate::cluster) struct ActivityLog {
     repairs: Tally,
 }
 
+/// For each node that a belief is about, its observers and the time at which each formed it.
 type Subjects = BTreeMap<NodeId, BTreeMap<NodeId, Time>>;
 
 /// A number of events, the nodes that they concern, and the time of the last one.
@@ -121,7 +121,9 @@ impl ActivityLog {
 
         // Only the last verdict of an observer is kept, so that the summary agrees with `members`.
         let overruled = if belief == Belief::Up { Belief::Dead } else { Belief::Up };
-        if let Some(observers) = self.beliefs.get_mut(&overruled).and_then(|it| it.get_mut(&node)) {
+        if let Some(subjects) = self.beliefs.get_mut(&overruled)
+            && let Some(observers) = subjects.get_mut(&node)
+        {
             observers.remove(&observer);
         }
     }
@@ -143,9 +145,12 @@ fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activit
         groups.entry(observers.keys().copied().collect()).or_default().push(*node);
     }
 
-    let line = |observers, nodes: &[NodeId]| Activity {
-        at: nodes.iter().flat_map(|node| subjects[node].values()).copied().fold(Time(0), Time::max),
-        kind: ActivityKind::Detected { belief, observers, nodes: world.hosts.labels_of(nodes) },
+    // A line has the time of the last detection that it covers.
+    let line = |observers, nodes: &[NodeId]| {
+        let times = nodes.iter().flat_map(|node| subjects[node].values());
+        let at = times.copied().fold(Time(0), Time::max);
+        let nodes = world.hosts.labels_of(nodes);
+        Activity { at, kind: ActivityKind::Detected { belief, observers, nodes } }
     };
     if groups.len() > MAX_GROUPS {
         let mut nodes: Vec<NodeId> = groups.into_values().flatten().collect();

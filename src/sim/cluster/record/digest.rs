@@ -96,12 +96,14 @@ fn request_digest(request: &Request) -> Digest {
 
 fn reply_digest(reply: &Reply) -> Digest {
     match reply {
-        Reply::Stored { newer, .. } => newer.iter().fold(Digest(0), Digest::version),
-        Reply::Version { version, floor, .. } => {
-            version.iter().fold(Digest(0).version(floor), Digest::version)
+        Reply::Stored { newer: Some(newer), .. } => Digest(0).version(newer),
+        Reply::Stored { newer: None, .. } => Digest(0),
+        Reply::Version { version: Some(version), floor, .. } => {
+            Digest(0).version(floor).version(version)
         }
-        Reply::Value { entry, floor, .. } => {
-            entry.iter().fold(Digest(0).version(floor), Digest::entry)
+        Reply::Value { entry: Some(entry), floor, .. } => Digest(0).version(floor).entry(entry),
+        Reply::Version { version: None, floor, .. } | Reply::Value { entry: None, floor, .. } => {
+            Digest(0).version(floor)
         }
         Reply::Fenced { epoch, .. } => Digest(epoch.0),
         Reply::Page { entries, more, floors } => {

@@ -41,13 +41,17 @@ impl Trace {
 
         let hints = self.latest(usize::MAX, None, Some(Kind::Hint));
         let hints = hints.into_iter().filter(|event| event.number == id.0);
+        let coordinator_name = match coordinator {
+            Some(node) => world.hosts.label(node),
+            None => String::new(),
+        };
         Ok(Explanation {
             phases: self.phases(id),
             taken_for_dead,
             hinted: world.hosts.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
             levels: world.config.levels,
-            coordinator: coordinator.map_or_else(String::new, |node| world.hosts.label(node)),
+            coordinator: coordinator_name,
             started,
             took: world.now.since(started),
             messages,
@@ -75,8 +79,8 @@ impl Trace {
         let mut messages = Vec::new();
         for start in self.latest(usize::MAX, None, Some(Kind::Start)) {
             if start.key.as_ref().is_some_and(|other| other.bytes() == key) {
-                let (_, of_operation) = self.messages_of(world, OperationId(start.number));
-                messages.extend(of_operation);
+                let (_, operation_messages) = self.messages_of(world, OperationId(start.number));
+                messages.extend(operation_messages);
             }
         }
         messages.sort_by_key(|message| message.sent);
@@ -156,32 +160,31 @@ impl TracedMessage {
 /// Describes the number of an event, whose meaning depends on the kind.
 fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) -> Option<String> {
     let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
-    Some(match (kind, what) {
-        (
-            Kind::Send
-            | Kind::Deliver
-            | Kind::Local
-            | Kind::Drop
-            | Kind::Cut
-            | Kind::Duplicate
-            | Kind::Phase,
-            _,
-        ) if number != NO_OPERATION => {
+    Some(match kind {
+        Kind::Send
+        | Kind::Deliver
+        | Kind::Local
+        | Kind::Drop
+        | Kind::Cut
+        | Kind::Duplicate
+        | Kind::Phase
+            if number != NO_OPERATION =>
+        {
             format!("#{}", number & !NO_OPERATION)
         }
-        (Kind::Start | Kind::Answer, _) => format!("#{number}"),
-        (Kind::Hint, _) if number > 0 => format!("#{number}"),
-        (Kind::Elect, _) => format!("term {number}: becomes leader"),
-        (Kind::Depose, _) => format!("term {number}: steps down"),
-        (Kind::Suspect, _) => format!("phi {:.1}", number as f64 / 1_000.0),
-        (Kind::Refuted | Kind::Return, _) => format!("incarnation {number}"),
-        (Kind::Raise, _) => format!("its own incarnation to {number}"),
-        (Kind::Commit, _) => format!("for {}", counted("reply", "replies")),
-        (Kind::Change, EventTopic::Repaired) => counted("version", "versions"),
-        (Kind::Stage | Kind::Change | Kind::Replan, _) => format!("epoch {number}"),
-        (Kind::Add, _) => format!("{number} tokens"),
-        (Kind::Restart, _) => counted("record", "records"),
-        (Kind::Fault, _) => match unit? {
+        Kind::Start | Kind::Answer => format!("#{number}"),
+        Kind::Hint if number > 0 => format!("#{number}"),
+        Kind::Elect => format!("term {number}: becomes leader"),
+        Kind::Depose => format!("term {number}: steps down"),
+        Kind::Suspect => format!("phi {:.1}", number as f64 / 1_000.0),
+        Kind::Refuted | Kind::Return => format!("incarnation {number}"),
+        Kind::Raise => format!("its own incarnation to {number}"),
+        Kind::Commit => format!("for {}", counted("reply", "replies")),
+        Kind::Change if what == EventTopic::Repaired => counted("version", "versions"),
+        Kind::Stage | Kind::Change | Kind::Replan => format!("epoch {number}"),
+        Kind::Add => format!("{number} tokens"),
+        Kind::Restart => counted("record", "records"),
+        Kind::Fault => match unit? {
             FaultUnit::Probability => format!("{}%", number as f64 / 10_000.0),
             FaultUnit::Factor => format!("{}x", number as f64 / 1_000_000.0),
             FaultUnit::Offset => format!("by {} ms", number as f64 / 1_000.0),
@@ -191,14 +194,34 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
     })
 }
 
+/// Describes an event as a line for `events` and `step`.
 pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
-    let peer = event.peer.map(|peer| world.hosts.label(peer));
     // A leader's task is about the peer, which then is the subject of the sentence.
     let is_task = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
-    let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
-    let what = Some(event.what.name().to_owned()).filter(|words| !words.is_empty());
-    let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
-    let peer = peer.map(|peer| match event.kind {
+    let topic = event.what.name();
+
+    let mut words = Vec::new();
+    if is_task && let Some(peer) = event.peer {
+        words.push(world.hosts.label(peer));
+    }
+    if !topic.is_empty() {
+        words.push(topic.to_owned());
+    }
+    if let Some(key) = &event.key {
+        words.push(key.bytes().escape_ascii().to_string());
+    }
+    if !is_task && let Some(peer) = event.peer {
+        words.push(describe_peer(event.kind, world.hosts.label(peer)));
+    }
+    words.extend(describe_number(event));
+
+    let node = event.node.map(|node| world.hosts.label(node));
+    EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
+}
+
+/// Describes the role of the other node in an event, given its name.
+fn describe_peer(kind: Kind, peer: String) -> String {
+    match kind {
         Kind::Send | Kind::Duplicate => format!("to {peer}"),
         Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Change => {
             format!("from {peer}")
@@ -210,10 +233,5 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
         Kind::Removed => format!("{peer} is permanently removed"),
         Kind::Hint => format!("for {peer}"),
         _ => peer,
-    });
-
-    let words: Vec<String> =
-        [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
-    let node = event.node.map(|node| world.hosts.label(node));
-    EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
+    }
 }

@@ -92,6 +92,7 @@ impl Metrics {
         totals.values_dropped += moved.compared.dropped;
     }
 
+    /// Counts an operation that has ended, and the latency of a successful one.
     pub(in crate::cluster) fn ended(
         &mut self,
         coordinator: Option<NodeId>,
@@ -99,8 +100,8 @@ impl Metrics {
         status: OpStatus,
         took: Duration,
     ) {
-        let took = (status == OpStatus::Ok && !self.is_count_only).then_some(took);
-        self.stats.entry((coordinator, kind)).or_default().ended(status, took);
+        let latency = if status == OpStatus::Ok && !self.is_count_only { Some(took) } else { None };
+        self.stats.entry((coordinator, kind)).or_default().ended(status, latency);
     }
 
     /// Returns the numbers of successful, failed and indeterminate operations, for the check that
@@ -112,7 +113,7 @@ impl Metrics {
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was
     /// opened.
     pub(in crate::cluster) fn report(&self, world: &World, acks: &AckHistory) -> MetricsReport {
-        let of_kind = |kind| {
+        let stats_of = |kind| {
             self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats)
         };
         let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
@@ -120,23 +121,23 @@ impl Metrics {
             by_node.entry(*node).or_default().push(stats.report(*kind));
         }
 
-        let label = |node| world.hosts.label(node);
+        let nodes = by_node.into_iter().map(|(node, operations)| {
+            let id = node.map(|node| world.hosts.label(node));
+            NodeMetrics { id, operations }
+        });
         let stores: Vec<_> =
             world.hosts.processes().map(|(_, process)| process.replica().store().stats()).collect();
 
         let mut kinds = vec![OperationKind::Put, OperationKind::Get, OperationKind::Delete];
         // Most sessions have no transactions.
-        if of_kind(OperationKind::Transaction).next().is_some() {
+        if stats_of(OperationKind::Transaction).next().is_some() {
             kinds.push(OperationKind::Transaction);
         }
-        let operations = kinds.into_iter().map(|kind| OpStats::sum(of_kind(kind)).report(kind));
+        let operations = kinds.into_iter().map(|kind| OpStats::sum(stats_of(kind)).report(kind));
 
         MetricsReport {
             operations: operations.collect(),
-            nodes: by_node
-                .into_iter()
-                .map(|(id, operations)| NodeMetrics { id: id.map(label), operations })
-                .collect(),
+            nodes: nodes.collect(),
             in_flight: world.clients.counts().in_flight,
             messages: world.network.counts(),
             queues: world.config.capacity.map(|_| world.queue_counts()),

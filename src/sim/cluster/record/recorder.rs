@@ -2,6 +2,13 @@
 //!
 //! The recorder is passive, so it does not change the event hash. Replaying a run produces the same
 //! recording.
+//!
+//! [`Recorder::observe`] turns the world's observations into events on a [`Tape`], which bounds
+//! their size by sampling. An operation is *typed* if the user's command started it, and not a
+//! simulated client. Typed operations are recorded in full, and their [keys] are *followed*: each
+//! new version on each replica is recorded. The [state] of the cluster, the [logs] and a [sample]
+//! of the keys are recorded when they change, subject to rate limits. A *mark* flags a point on
+//! the page's timeline, such as a fault or a stale read.
 
 mod caches;
 mod held;
@@ -62,14 +69,14 @@ pub(in crate::cluster) struct Recorder {
     /// The node whose agent is handling a message or a timer.
     active_agent: Option<NodeId>,
     /// The number of operations that this command has started itself.
-    own_operations: u32,
+    command_operations: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
-    /// The open operations of simulated clients. These count a request themselves, after its last
-    /// attempt.
+    /// The open operations of simulated clients and preloads, which `on_end` does not count. A
+    /// client counts a request itself, after its last attempt.
     attempts: BTreeSet<u64>,
-    typed: TypedKeys,
-    held: HeldVersions,
+    typed_keys: TypedKeys,
+    held_versions: HeldVersions,
     /// The anomalies that were recorded.
     anomalies: AnomalyCounts,
 }
@@ -90,10 +97,14 @@ impl Recorder {
     /// Returns the recording so far.
     pub fn recording(&self, world: &World, title: &str, event_hash: u64) -> Recording {
         let mut events: Vec<TimedEvent> = self.narration.iter().cloned().collect();
-        events.extend(self.tape.events(world.now).chain(self.typed.events.iter().cloned()));
+        events.extend(self.tape.events(world.now));
+        events.extend(self.typed_keys.events.iter().cloned());
+
         // The picture of a commit would show a key without its `store` events as empty.
         events.retain(|timed| match timed.event {
-            RecordedEvent::Commit { first_store, .. } => first_store >= self.typed.complete_from(),
+            RecordedEvent::Commit { first_store, .. } => {
+                first_store >= self.typed_keys.complete_from()
+            }
             _ => true,
         });
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
@@ -134,7 +145,8 @@ impl Recorder {
             Observation::Stepped => self.record_state(world, false),
             Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
             Observation::Playing(&SimEvent::Timer { node, generation }) => {
-                self.active_agent = world.hosts.same_process(node, generation).and(Some(node));
+                let is_current = world.hosts.same_process(node, generation).is_some();
+                self.active_agent = if is_current { Some(node) } else { None };
             }
             Observation::Played => {
                 self.is_client_turn = false;
@@ -168,14 +180,13 @@ impl Recorder {
                 self.count_request(world, OpStatus::Failed)
             }
             Observation::Clients { until } => {
-                self.tape.keep(
-                    world.now,
-                    [RecordedEvent::Clients { running: until.is_some(), until_us: until }],
-                );
+                let event = RecordedEvent::Clients { running: until.is_some(), until_us: until };
+                self.tape.keep(world.now, [event]);
             }
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {
-                self.on_end(world, id, &client.request.key, answer);
+                self.on_end(world, id, answer);
+                self.mark_stale_or_failed(world, id, &client.request.key, answer);
                 self.mark_hidden_writes(world, id, acks);
                 self.count_anomalies(world, acks);
                 self.sampler.on_answer(world, client, OpStatus::from_result(answer));
@@ -227,7 +238,7 @@ impl Recorder {
     fn before_receiving(&mut self, world: &World, envelope: &Envelope) {
         self.pending_write = self.before_request(world, envelope);
 
-        // Most puts under load become no pending write.
+        // Under load most puts get no pending write, so `count_write` never sees them.
         let is_put = matches!(envelope.body, Body::Request(Request::Put { .. }));
         if is_put && self.logs.commits_left == 0 {
             self.state.mark_uncounted(world, &mut self.tape, envelope.to);
@@ -297,8 +308,9 @@ impl Recorder {
         self.marks.push(mark(kind, format!("{} {what}", world.hosts.label(node))));
     }
 
+    /// Records all that the last command has changed, and resets the limits for the next one.
     pub fn between_commands(&mut self, world: &World) {
-        self.own_operations = 0;
+        self.command_operations = 0;
         self.logs.commits_left = COMMITS_PER_COMMAND;
         self.record_untyped_writes(world);
         self.record_state(world, true);
@@ -316,6 +328,8 @@ impl Recorder {
         }
     }
 
+    /// Records the changes of state, and then the waiting marks. `is_forced` bypasses the rate
+    /// limits.
     fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(world, &mut self.tape);
@@ -323,6 +337,7 @@ impl Recorder {
             // request.
             self.record_all_replaced(world);
         }
+
         // A mark follows the state that it describes, so that state must not wait for the rate
         // limit.
         let is_forced = is_forced || !self.marks.is_empty();
@@ -344,18 +359,22 @@ impl Recorder {
     ) {
         self.state.figures_limit.has_changed = true;
         if !self.follows(key) {
-            return self.state.mark_uncounted(world, &mut self.tape, node);
+            self.state.mark_uncounted(world, &mut self.tape, node);
+            return;
         }
 
         let node = world.hosts.shared_label(node);
         let target = world.hosts.shared_label(target);
-        let what = end.map_or("kept", HintOutcome::name);
+        let what = match end {
+            Some(outcome) => outcome.name(),
+            None => "kept",
+        };
         let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
         self.tape.push(group, world.now, || RecordedEvent::Hint {
             node,
             target,
-            key: text(key),
+            key: key_text(key),
             what,
         });
     }
@@ -370,9 +389,10 @@ impl Recorder {
         if matches!(envelope.body, Body::Answer(Ok(Reply::Value { .. }))) {
             self.logs.on_change(world, &mut self.tape);
         }
+
         let id = self.message_id(number);
         let op = operation_of(envelope);
-        let group = op.map_or(GroupId::Message(id), GroupId::Operation);
+        let group = GroupId::for_message(id, op);
 
         if let Some(op) = op
             && let Body::Request(Request::Put { key, origin: Origin::Client, .. }) = &envelope.body
@@ -400,7 +420,7 @@ impl Recorder {
         let from = world.hosts.shared_label(envelope.from);
         let to = world.hosts.shared_label(envelope.to);
         let what = envelope.name();
-        let key = envelope.key().map(text);
+        let key = envelope.key().map(key_text);
         let version = envelope.body.version().map(AsText);
         self.tape.push(group, world.now, || RecordedEvent::Send {
             id,
@@ -416,7 +436,7 @@ impl Recorder {
     /// Records that a message has arrived or is lost, if its sending is recorded.
     fn on_arrive(&mut self, world: &World, envelope: &Envelope, number: u64, fate: &'static str) {
         let id = self.message_id(number);
-        let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
+        let group = GroupId::for_message(id, operation_of(envelope));
         if self.tape.has_message(group, id) {
             self.tape.push(group, world.now, || RecordedEvent::Arrive { id, fate });
         }
@@ -425,15 +445,16 @@ impl Recorder {
     fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
         let request = &client.request;
         let key = &request.key;
+
         // A preload is not counted, because its burst would dwarf the run on the timeline.
         let is_background = self.is_client_turn || world.clients.preload.contains(&op);
         if is_background {
             self.attempts.insert(op);
         } else {
-            self.own_operations = self.own_operations.saturating_add(1);
+            self.command_operations = self.command_operations.saturating_add(1);
         }
 
-        let is_typed = !is_background && self.own_operations <= TYPED_PER_COMMAND;
+        let is_typed = !is_background && self.command_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
         if is_typed {
@@ -447,7 +468,7 @@ impl Recorder {
         let needed = request.level.need(replicas.len());
         let replicas = world.hosts.shared_labels(replicas);
         let token = format!("{:016x}", key.token().0);
-        let key = text(key);
+        let key = key_text(key);
         let value = match &request.op {
             ClientOp::Put { value, .. }
             | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
@@ -467,6 +488,7 @@ impl Recorder {
             sample: !is_typed,
         };
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
+
         if is_typed && let ClientOp::Transaction(transaction) = &request.op {
             self.follow_commit(world, op, transaction);
         }
@@ -476,52 +498,60 @@ impl Recorder {
         &mut self,
         world: &World,
         OperationId(op): OperationId,
-        key: &Key,
         answer: &Result<OpReport, Error>,
     ) {
-        let (acks, version, value, missed) = match answer {
-            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
-            Ok(OpReport::Read(read)) => {
-                (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref())
-            }
+        let (acks, version, value) = match answer {
+            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None),
+            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref()),
             Err(
                 Error::WriteTimeout { acks, .. }
                 | Error::ReadTimeout { acks, .. }
                 | Error::ReplicaDisks { acks, .. },
-            ) => (acks.iter().map(|node| node.as_str().into()).collect(), None, None, None),
-            Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None, None),
+            ) => (acks.iter().map(|node| node.as_str().into()).collect(), None, None),
+            Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None),
         };
+        let status = OpStatus::from_result(answer);
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
-        let outcome = OpStatus::from_result(answer).name();
-        let end =
-            || RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
-        self.tape.push(GroupId::Operation(op), world.now, end);
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::End {
+            op,
+            outcome: status.name(),
+            acks,
+            version: version.map(AsText),
+            value,
+            error,
+        });
 
         // A read has a version too, but `writer_of` must find only the operation that wrote it.
         let is_write = matches!(answer, Ok(OpReport::Written(_)));
         self.tape.end_operation(op, if is_write { version } else { None });
 
         if !self.attempts.remove(&op) {
-            self.count_request(world, OpStatus::from_result(answer));
+            self.count_request(world, status);
         }
+    }
 
-        let name = ShortKey(key.clone());
-        if let Some(missed) = missed {
+    /// Marks `op` if it was a stale read, or ended with an error.
+    fn mark_stale_or_failed(
+        &mut self,
+        world: &World,
+        OperationId(op): OperationId,
+        key: &Key,
+        answer: &Result<OpReport, Error>,
+    ) {
+        let short_key = ShortKey(key.clone());
+        if let Ok(OpReport::Read(read)) = answer
+            && let Some(missed) = &read.missed
+        {
             let describe = || {
-                format!("stale read of {name}: {} was already acknowledged", written(&missed.write))
+                let write = describe_write(&missed.write);
+                format!("stale read of {short_key}: {write} was already acknowledged")
             };
-            self.mark_operation(
-                world,
-                op,
-                key,
-                Sample::Stale,
-                &[None, Some(missed.write.version)],
-                describe,
-            );
+            let involved = [Involved::Itself, Involved::WriterOf(missed.write.version)];
+            self.mark_operation(world, op, key, Sample::Stale, &involved, describe);
         } else if let Err(error) = answer {
-            let describe = || format!("{name}: {}", error.diagnostic().summary());
-            self.mark_operation(world, op, key, Sample::Failed, &[None], describe);
+            let describe = || format!("{short_key}: {}", error.diagnostic().summary());
+            self.mark_operation(world, op, key, Sample::Failed, &[Involved::Itself], describe);
         }
     }
 
@@ -541,59 +571,62 @@ impl Recorder {
             return;
         };
         let Some(hidden) = writes.newest.back() else { return };
+
         let describe = || {
             let key = ShortKey(hidden.key.clone());
-            let loser = written(&write_summary(world, &hidden.loser));
-            let winner = written(&write_summary(world, &hidden.winner));
+            let loser = describe_write(&write_summary(world, &hidden.loser));
+            let winner = describe_write(&write_summary(world, &hidden.winner));
             format!("{what} {key}: {loser} is hidden by {winner}, because {why}")
         };
-        let versions = [Some(hidden.loser.version), Some(hidden.winner.version)];
-        self.mark_operation(world, op, &hidden.key, sample, &versions, describe);
+        let involved = [hidden.loser.version, hidden.winner.version].map(Involved::WriterOf);
+        self.mark_operation(world, op, &hidden.key, sample, &involved, describe);
     }
 
     /// Adds the anomalies since the last call to the counts.
     fn count_anomalies(&mut self, world: &World, acks: &AckHistory) {
         let counts = acks.anomalies.counts();
-        let known = std::mem::replace(&mut self.anomalies, counts);
-        if counts != known {
+        let before = std::mem::replace(&mut self.anomalies, counts);
+        if counts != before {
             let activity = Activity {
-                stale: counts.stale_reads - known.stale_reads,
-                conflict: counts.conflicts - known.conflicts,
-                lost: counts.lost_writes as i64 - known.lost_writes as i64,
+                stale: counts.stale_reads - before.stale_reads,
+                conflict: counts.conflicts - before.conflicts,
+                lost: counts.lost_writes as i64 - before.lost_writes as i64,
                 ..Activity::default()
             };
             self.tape.count(world.now, activity);
         }
     }
 
-    /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for
-    /// `None` itself.
+    /// Marks `op`, and offers the `involved` operations to `sample`, so that the page can show
+    /// their messages.
     fn mark_operation(
         &mut self,
         world: &World,
         op: u64,
         key: &Key,
         sample: Sample,
-        versions: &[Option<Version>],
+        involved: &[Involved],
         describe: impl FnOnce() -> String,
     ) {
         let rank = self.tape.draw(sample);
         // A typed operation is shown anyway, so it gets its mark even if the sample does not take
         // it.
-        if (rank.is_none() && !self.tape.is_typed(op)) || !self.tape.has_operation(op) {
+        let is_shown = rank.is_some() || self.tape.is_typed(op);
+        if !is_shown || !self.tape.has_operation(op) {
             return;
         }
 
-        let mut involved: Vec<Option<u64>> = Vec::new();
-        for version in versions {
-            involved.push(match version {
-                Some(version) => self.tape.writer_of(*version),
-                None => Some(op),
+        // A writer is `None` if the tape has dropped it already.
+        let mut operations: Vec<Option<u64>> = Vec::new();
+        for operation in involved {
+            operations.push(match *operation {
+                Involved::Itself => Some(op),
+                Involved::WriterOf(version) => self.tape.writer_of(version),
             });
         }
         if let Some(rank) = rank {
             // With one rank they all leave the sample at the same time.
-            for &op in involved.iter().flatten() {
+            for &op in operations.iter().flatten() {
                 self.tape.place(GroupId::Operation(op), sample, rank);
             }
         }
@@ -604,8 +637,9 @@ impl Recorder {
             Sample::Lost => MarkKind::Lost,
             _ => MarkKind::Failed,
         };
-        let key = Some(text(key));
-        let ops = involved.into_iter().map_while(|op| op).collect();
+        let key = Some(key_text(key));
+        // The list ends before the first dropped writer, so that the others keep their positions.
+        let ops = operations.into_iter().map_while(|op| op).collect();
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark {
             kind,
             text: describe(),
@@ -619,15 +653,24 @@ impl Recorder {
     }
 }
 
+/// An operation that a mark refers to.
+#[derive(Clone, Copy)]
+enum Involved {
+    /// The marked operation.
+    Itself,
+    /// The operation that wrote this version.
+    WriterOf(Version),
+}
+
 fn mark(kind: MarkKind, text: String) -> RecordedEvent {
     RecordedEvent::Mark { kind, text, key: None, ops: Vec::new() }
 }
 
-fn text(key: &Key) -> AsText<ShortKey> {
+fn key_text(key: &Key) -> AsText<ShortKey> {
     AsText(ShortKey(key.clone()))
 }
 
-fn written(write: &WriteSummary) -> String {
+fn describe_write(write: &WriteSummary) -> String {
     match &write.value {
         Some(value) => escape::abbreviated(value),
         None if write.is_deletion => "a delete".to_owned(),
@@ -635,12 +678,18 @@ fn written(write: &WriteSummary) -> String {
     }
 }
 
+/// Returns the client operation that a message belongs to, if any.
 fn operation_of(envelope: &Envelope) -> Option<u64> {
-    let RequestId::Task { operation, .. } = envelope.request_id else { return None };
-    (operation != OperationId::BACKGROUND).then_some(operation.0)
+    match envelope.request_id {
+        RequestId::Task { operation, .. } if operation != OperationId::BACKGROUND => {
+            Some(operation.0)
+        }
+        _ => None,
+    }
 }
 
-/// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
+/// The number of operations of one command that count as typed. The further ones of a `load` or a
+/// long `mput` are sampled like those of simulated clients.
 const TYPED_PER_COMMAND: u32 = 16;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;

@@ -20,8 +20,8 @@ pub(in crate::cluster) struct StorageTracer {
     /// The request that a node is receiving.
     pending: Option<PendingRequest>,
     lookups: Vec<TracedLookup>,
-    /// Each append, with its node and the generation of the process. A later one gives the number
-    /// to another record.
+    /// Each append, with its node and the generation of the process. A later process may give the
+    /// same sequence number to another record.
     appends: Vec<(NodeId, u64, TracedAppend)>,
 }
 
@@ -106,6 +106,7 @@ impl StorageTracer {
         }
     }
 
+    /// Notes the time at which each append was written, and at which it was synced.
     fn follow_appends(&mut self, world: &World) {
         for (node, generation, append) in &mut self.appends {
             let Some(process) = world.hosts.same_process(*node, *generation) else { continue };
@@ -133,11 +134,16 @@ fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheRes
     if store.cached(key).is_some() {
         return Some(CacheResult::Miss);
     }
-    Some(match store.peek(key).ok()?.filter(|entry| entry.value.is_some()) {
-        Some(entry) if entry.lineage.is_some() => CacheResult::Uncacheable,
-        Some(_) => CacheResult::Disabled,
-        None => CacheResult::NoValue,
-    })
+
+    // The read has missed, and yet cached nothing. The stored entry tells why.
+    let Some(entry) = store.peek(key).ok()? else { return Some(CacheResult::NoValue) };
+    if entry.value.is_none() {
+        Some(CacheResult::NoValue)
+    } else if entry.lineage.is_some() {
+        Some(CacheResult::Uncacheable)
+    } else {
+        Some(CacheResult::Disabled)
+    }
 }
 
 /// Enough for several attempts on seven replicas.

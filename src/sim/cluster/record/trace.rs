@@ -110,7 +110,10 @@ impl TraceEvent {
 impl Trace {
     /// Hashes an event, and keeps it among the latest.
     pub fn record(&mut self, event: TraceEvent) {
-        let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
+        let number_of = |node: Option<NodeId>| match node {
+            Some(node) => u64::from(node.0),
+            None => u64::MAX,
+        };
         let numbers =
             [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
         self.hash_fields(numbers, event.kind, event.what, event.key.as_ref());
@@ -150,15 +153,14 @@ impl Trace {
         key: Option<&Key>,
     ) {
         let [at, node, peer, number, digest] = numbers;
-        // Messages are most of the events, and their names are not worth reading.
+        // Most events are messages, so they are hashed by number, which is faster than by name.
         let what = if let EventTopic::Message(kind) = what {
             kind as u64
         } else {
             xxh3_64(what.name().as_bytes())
         };
-        let fields =
-            [at, node, peer, number, digest, kind as u64, what, key.map_or(0, |key| key.token().0)];
-        self.hash_numbers(fields);
+        let token = key.map_or(0, |key| key.token().0);
+        self.hash_numbers([at, node, peer, number, digest, kind as u64, what, token]);
     }
 
     #[inline]
@@ -199,7 +201,7 @@ impl Trace {
     }
 }
 
-/// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and
+/// The number of landmarks kept: enough for a hundred nodes that see ten nodes die, return and
 /// die again.
 pub(crate) const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.

@@ -23,16 +23,20 @@ pub(super) fn write_report(
         unreachable!("not a write")
     };
     let replicas = answer.planned.replicas.as_slice();
-    let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
-    // A replica of which nothing is known to be wrong may just be late.
-    let unreachable = silent.filter_map(|id| {
-        let why = why_silent(world, id, Some(node)).or_else(|| world.hosts.wal_absence(id))?;
-        Some((world.hosts.shared_label(id), why))
-    });
+
+    // List the replicas that a fault keeps from confirming. Any other replica may just be late.
+    let mut unreachable = Vec::new();
+    for &id in replicas.iter().filter(|id| !acks.contains(**id)) {
+        let absence = why_silent(world, id, Some(node)).or_else(|| world.hosts.wal_absence(id));
+        if let Some(absence) = absence {
+            unreachable.push((world.hosts.shared_label(id), absence));
+        }
+    }
+
     let report = WriteReport {
         replicas: world.hosts.shared_labels(replicas),
         acks: world.hosts.shared_labels(acks.as_slice()),
-        unreachable: unreachable.collect(),
+        unreachable,
         needed: usize::from(answer.planned.needed),
         newer: *newer,
         retried_for_skew: answer.retried_for_skew,
@@ -121,11 +125,12 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let replicas = world.topology.replicas(client.request.key.token());
     let needed = client.request.level.need(replicas.len());
     let missing = vec![(world.hosts.label(client.coordinator), why)];
-    Some(match client.request.op {
-        ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+    let error = match &client.request.op {
+        op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
         ClientOp::Transaction(_) => Error::CommitUnknown { missing },
         _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
-    })
+    };
+    Some(error)
 }
 
 /// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
@@ -178,15 +183,21 @@ pub(super) fn why_silent(
     id: NodeId,
     coordinator: Option<NodeId>,
 ) -> Option<Absence> {
-    match world.hosts.get(id) {
-        Some(host) if host.process.is_none() => Some(Absence::Down),
-        Some(host) if !host.is_serving() => Some(Absence::Starting),
-        Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
-        _ => match coordinator {
-            Some(from) if world.network.are_partitioned(from, id) => {
-                Some(Absence::PartitionedFrom(world.hosts.label(from)))
-            }
-            _ => None,
-        },
+    if let Some(host) = world.hosts.get(id) {
+        if host.process.is_none() {
+            return Some(Absence::Down);
+        }
+        if !host.is_serving() {
+            return Some(Absence::Starting);
+        }
+        if world.faults.is_paused(id) {
+            return Some(Absence::Paused);
+        }
     }
+    if let Some(coordinator) = coordinator
+        && world.network.are_partitioned(coordinator, id)
+    {
+        return Some(Absence::PartitionedFrom(world.hosts.label(coordinator)));
+    }
+    None
 }

@@ -39,23 +39,23 @@ impl KeySet {
 
         let existing = existing_keys(world, acks)?;
         let position =
-            |key: &str| existing.binary_search_by(|it| it.as_slice().cmp(key.as_bytes()));
+            |key: &str| existing.binary_search_by(|other| other.as_slice().cmp(key.as_bytes()));
         let has_all_own = || (0..options.keys).all(|number| position(&client_key(number)).is_ok());
         let reads_others = !options.limits_keys && options.ycsb.is_none() && !existing.is_empty();
 
-        let own = if reads_others && !has_all_own() {
+        let own_count = if reads_others && !has_all_own() {
             // A few writes must add only a few keys, or those would crowd the user's out of the
             // caches.
             options.keys - (options.keys as f64 * options.reads) as u64
         } else {
             options.keys
         };
-        check_memory(world, options, own)?;
+        check_memory(world, options, own_count)?;
 
         // Reads must find each own key, with a value of the right size.
-        let mut keys = KeySet { own, ..KeySet::default() };
+        let mut keys = KeySet { own: own_count, ..KeySet::default() };
         let mut is_own = vec![false; existing.len()];
-        for key in (0..own).map(client_key) {
+        for key in (0..own_count).map(client_key) {
             let Ok(index) = position(&key) else {
                 keys.to_preload.push(key);
                 continue;

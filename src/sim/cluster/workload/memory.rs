@@ -21,6 +21,7 @@ pub(super) fn check_memory(
     Err(Error::Setting { setting, given: megabytes, least: 1, most: MAX_MEGABYTES })
 }
 
+/// Estimates the most bytes that the run holds at once, on all replicas together.
 fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
     let has_reads = options.reads > 0.0;
     let preloaded = if has_reads { own_keys } else { 0.0 };

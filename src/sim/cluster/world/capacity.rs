@@ -110,7 +110,7 @@ struct QueuedRequest {
     identity: RequestIdentity,
     arrived: Time,
     /// The start of its client's operation. Hints and ring changes have none, and are never shed.
-    began: Option<Time>,
+    operation_start: Option<Time>,
 }
 
 /// The service of one request.
@@ -124,8 +124,14 @@ struct Service {
     timer: EventId,
 }
 
-/// The sender, the id, the kind and the epoch of a request. Its re-sends have the same.
-type RequestIdentity = (NodeId, RequestId, MessageKind, Epoch);
+/// The fields that a request shares with its re-sends.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct RequestIdentity {
+    sender: NodeId,
+    id: RequestId,
+    kind: MessageKind,
+    epoch: Epoch,
+}
 
 impl RequestQueue {
     /// Returns the number of requests that wait, without the one in service.
@@ -138,9 +144,9 @@ impl RequestQueue {
         self.charged - self.free_at.since(now)
     }
 
-    /// Adds work after all that has been charged.
-    fn charge(&mut self, now: Time, us: f64) {
-        let total = self.fraction_us + us;
+    /// Adds work that begins when all earlier work is done.
+    fn charge(&mut self, now: Time, cost_us: f64) {
+        let total = self.fraction_us + cost_us;
         self.fraction_us = total.fract();
         let cost = Duration::from_micros(total as u64);
         self.charged += cost;
@@ -157,31 +163,36 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) -> Option<Box<Envelope>> {
-        let (Some(capacity), Body::Request(request)) = (&self.config.capacity, &envelope.body)
-        else {
-            return Some(envelope);
-        };
+        // Only requests wait, and not even all of them: fences and the preload are free.
+        let Some(capacity) = &self.config.capacity else { return Some(envelope) };
+        let Body::Request(request) = &envelope.body else { return Some(envelope) };
         if matches!(request, Request::Fence { .. }) {
             return Some(envelope);
         }
-
-        let id = without_send_time(envelope.request_id);
-        let mut began = None;
-        if let RequestId::Task { operation, .. } = &id {
+        let mut operation_start = None;
+        if let RequestId::Task { operation, .. } = &envelope.request_id {
             if self.clients.preload.contains(&operation.0) {
                 return Some(envelope);
             }
             // The last replica of a write may get it just after the client has its answer.
-            began = match self.clients.open.get(operation) {
+            operation_start = match self.clients.open.get(operation) {
                 Some(client) => Some(client.started),
                 None => Some(self.now),
             };
         }
-        let identity = (envelope.from, id, envelope.kind(), request.epoch());
+
+        let identity = RequestIdentity {
+            sender: envelope.from,
+            id: without_send_time(envelope.request_id),
+            kind: envelope.kind(),
+            epoch: request.epoch(),
+        };
 
         let node = envelope.to;
         let queue = &mut self.hosts.get_mut(node)?.queue;
         self.queue_counts.arrived += 1;
+
+        // Drop the request if it is a copy, or if the queue is full.
         if queue.identities.contains(&identity) {
             self.queue_counts.copies += 1;
             self.report_loss(&envelope, number, LossCause::Queue, sink);
@@ -201,7 +212,7 @@ impl World {
             number,
             identity,
             arrived: self.now,
-            began,
+            operation_start,
         });
         if queue.in_service.is_none() {
             self.serve_next(node, sink);
@@ -217,13 +228,14 @@ impl World {
         while let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue)
             && let Some(request) = queue.waiting.pop_front()
         {
-            let QueuedRequest { identity, arrived, began, number, .. } = request;
+            let QueuedRequest { identity, arrived, operation_start, number, .. } = request;
             let bytes = request.envelope.body.data_bytes();
             queue.waiting_bytes -= bytes;
 
-            if let Some(began) = began
-                && let Some(limit) = capacity.shed
-                && now.since(began) > limit
+            // Shed the request if its operation is too old.
+            if let Some(start) = operation_start
+                && let Some(max_age) = capacity.shed
+                && now.since(start) > max_age
             {
                 queue.identities.remove(&identity);
                 queue.overloaded_at = Some(now);
@@ -232,6 +244,7 @@ impl World {
                 continue;
             }
 
+            // Charge its cost. The node handles the request when that time is over.
             let mut service_us = capacity.mean_service_us();
             if capacity.service == ServiceTime::Exponential {
                 if self.test_options.draws_per_message {
@@ -249,17 +262,16 @@ impl World {
 
     /// Gives the request in service to its node. Returns false if the node has it already.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
-        let service = self.hosts.get_mut(node).and_then(|host| host.queue.in_service.as_mut());
-        let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take())
-        else {
-            return false;
-        };
+        let Some(host) = self.hosts.get_mut(node) else { return false };
+        let Some(service) = &mut host.queue.in_service else { return false };
+        let Some(request) = service.request.take() else { return false };
         self.queue_counts.served += 1;
-        self.receive(envelope, false, number, sink);
+        self.receive(request.envelope, false, request.number, sink);
         true
     }
 
-    /// Ends the service of a request once its reply is paid, and begins the next.
+    /// Ends the service of a request and begins the next. If the bytes of its reply are still being
+    /// charged, it sets the timer again instead.
     pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
         let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue) else { return };
         let Some(service) = &mut queue.in_service else { return };
@@ -280,9 +292,9 @@ impl World {
     /// before it leaves.
     #[inline]
     pub(super) fn departure_delay(&mut self, envelope: &Envelope) -> Duration {
-        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else {
-            return Duration::ZERO;
-        };
+        let Some(capacity) = &self.config.capacity else { return Duration::ZERO };
+        let Body::Answer(_) = &envelope.body else { return Duration::ZERO };
+
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
         let Some(host) = self.hosts.get_mut(envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
@@ -295,14 +307,15 @@ impl World {
     /// Loses the requests of a node whose process has ended.
     pub(super) fn empty_queue(&mut self, node: NodeId, sink: &mut impl Sink) {
         let Some(host) = self.hosts.get_mut(node) else { return };
-        let charged = host.queue.busy_time(self.now);
-        let mut old =
-            std::mem::replace(&mut host.queue, RequestQueue { charged, ..RequestQueue::default() });
-        if let Some(service) = old.in_service {
+        let mut old_queue = std::mem::take(&mut host.queue);
+        // The work done so far stays with the host.
+        host.queue.charged = old_queue.busy_time(self.now);
+
+        if let Some(service) = old_queue.in_service {
             self.queue.cancel(service.timer);
-            old.waiting.extend(service.request);
+            old_queue.waiting.extend(service.request);
         }
-        for QueuedRequest { envelope, number, .. } in old.waiting {
+        for QueuedRequest { envelope, number, .. } in old_queue.waiting {
             self.queue_counts.lost_by_kill += 1;
             self.report_loss(&envelope, number, LossCause::Queue, sink);
         }

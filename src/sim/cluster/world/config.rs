@@ -86,9 +86,9 @@ impl ClusterConfig {
             ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
             ("zones", self.zones.count(), Zone::LETTERS),
         ];
-        for (setting, given, most) in settings {
-            if !(1..=most).contains(&given) {
-                return Err(Error::Setting { setting, given, least: 1, most });
+        for (setting, value, max) in settings {
+            if !(1..=max).contains(&value) {
+                return Err(Error::Setting { setting, given: value, least: 1, most: max });
             }
         }
         Ok(())

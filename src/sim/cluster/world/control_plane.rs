@@ -30,7 +30,7 @@ impl World {
 
         let before = std::mem::replace(&mut self.topology, topology);
         if before.record().voters != self.topology.record().voters {
-            // A voter that went may have been the leader.
+            // A voter that was removed may have been the leader.
             self.faults.last_disruption = self.now;
         }
         if before.stage() != self.topology.stage() {
@@ -56,8 +56,8 @@ impl World {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
     }
 
-    /// Returns true if a leader runs no change, and has the newest topology. Without that it has
-    /// been deposed.
+    /// Returns true if a leader runs no change and has the newest topology. A leader with an older
+    /// topology has been deposed.
     pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
         let Some(agent) = self.hosts.agent(leader) else { return false };
         agent.change().is_none() && agent.election().committed().epoch() == self.topology.epoch()
@@ -65,10 +65,10 @@ impl World {
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
     pub(crate) fn ready_leader(&self) -> Option<NodeId> {
-        let ready =
-            self.ever_elected.iter().copied().filter(|node| self.hosts.is_ready_to_lead(*node));
-        ready
-            .filter(|node| !self.faults.is_paused(*node))
+        self.ever_elected
+            .iter()
+            .copied()
+            .filter(|node| self.hosts.is_ready_to_lead(*node) && !self.faults.is_paused(*node))
             .max_by_key(|node| self.hosts.term_of(*node))
     }
 
@@ -79,11 +79,11 @@ impl World {
     /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is
     /// empty.
     pub(crate) fn missing_voters(&self) -> BTreeSet<NodeId> {
-        self.missing_of(&self.topology.record().voters)
+        self.missing_voters_among(&self.topology.record().voters)
     }
 
     /// Like [`World::missing_voters`], for any set of voters.
-    pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
+    pub(crate) fn missing_voters_among(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
         node::missing_voters(voters, |voter| {
             self.is_responsive(voter) && !self.hosts.has_lost_vote(voter)
         })
@@ -110,9 +110,10 @@ impl World {
 
     /// Returns a node's state. If several apply, it returns the worst.
     pub(crate) fn state(&self, id: NodeId) -> NodeState {
-        let Some(host) = self.hosts.get(id).filter(|host| host.process.is_some()) else {
+        let Some(host) = self.hosts.get(id) else { return NodeState::Down };
+        if host.process.is_none() {
             return NodeState::Down;
-        };
+        }
         if let Some(error) = self.hosts.wal_error(id) {
             return NodeState::from_failed_log(&error);
         }
@@ -130,7 +131,7 @@ impl World {
             return if host.is_retiring { NodeState::Leaving } else { NodeState::Joining };
         }
         match &record.change {
-            Some((_, next)) if !is_in(next) => NodeState::Leaving,
+            Some((_, next_members)) if !is_in(next_members) => NodeState::Leaving,
             _ => NodeState::Up,
         }
     }

@@ -4,11 +4,19 @@
 use kvsim_core::node::{MergedScan, hide_cleared, list_page};
 use kvsim_core::protocol::transaction::is_committed;
 use kvsim_core::storage::key_map::KeyMap;
-use kvsim_core::storage::store::KeyListing;
-use kvsim_core::types::{Entry, Key, NodeId, TokenRange, Value};
+use kvsim_core::storage::store::{KeyListing, Store};
+use kvsim_core::types::{Entry, Key, NodeId, TokenRange, Value, Version};
 
 use super::World;
 use crate::api::{CopyState, Error, Placement, ReplicaCopy, StoredKeys};
+
+/// The state of a key on one node. The newer version orders higher.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyState {
+    version: Version,
+    is_visible: bool,
+    has_intent: bool,
+}
 
 impl World {
     /// Returns the hash, the token and the preference list of a key.
@@ -24,45 +32,54 @@ impl World {
     pub(crate) fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         self.locate(key)?;
         let key = Key::new(key)?;
-
-        // A replica that a write is about to reach should not be shown as missing the key.
-        let mut writers = Vec::new();
-        for (coordinator, process) in self.hosts.processes() {
-            for task in process.node.tasks() {
-                if let Some((written, _)) = task.write()
-                    && *written == key
-                {
-                    writers.push(coordinator);
-                }
-            }
-        }
+        let writers = self.coordinators_writing(&key);
 
         let mut copies = Vec::new();
         for &id in self.topology.replicas(key.token()).as_slice() {
-            let node = self.hosts.label(id);
             let is_arriving = match self.hosts.held_of(id, &key) {
                 // A version that is only staged would not survive a kill.
                 Some((_, is_written)) => !is_written,
+                // A replica that a write is about to reach should not be shown as missing the key.
                 None => {
                     self.is_responsive(id)
-                        && writers.iter().any(|from| !self.network.are_partitioned(*from, id))
+                        && writers.iter().any(|writer| !self.network.are_partitioned(*writer, id))
                 }
             };
 
+            let name = self.hosts.label(id);
             if is_arriving {
-                let state = CopyState::Arriving;
-                copies.push(ReplicaCopy { node, state, value: None, version: None, intent: None });
+                copies.push(ReplicaCopy {
+                    node: name,
+                    state: CopyState::Arriving,
+                    value: None,
+                    version: None,
+                    intent: None,
+                });
             } else {
                 let entry = self.hosts.store(id).and_then(|store| store.peek(&key).ok());
-                copies.push(ReplicaCopy::new(node, entry, self.now));
+                copies.push(ReplicaCopy::new(name, entry, self.now));
             }
         }
         Ok(copies)
     }
 
-    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
-    pub(crate) fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let mut keys = match node {
+    /// Returns the coordinator of each write of `key` that is in progress.
+    fn coordinators_writing(&self, key: &Key) -> Vec<NodeId> {
+        let mut coordinators = Vec::new();
+        for (id, process) in self.hosts.processes() {
+            for task in process.node.tasks() {
+                if task.write().is_some_and(|(written_key, _)| written_key == key) {
+                    coordinators.push(id);
+                }
+            }
+        }
+        coordinators
+    }
+
+    /// Returns the keys with a visible value on one node, or on all nodes that are up, in byte
+    /// order.
+    pub(crate) fn keys(&self, label: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        let mut keys = match label {
             Some(label) => self.live_keys(self.hosts.find_running(label)?),
             None => self.scan_keys()?.keys,
         };
@@ -131,49 +148,71 @@ impl World {
         StoredKeys { keys: Vec::new(), copies: self.hosts.ids().map(|id| (*id, 0)).collect() }
     }
 
-    /// Returns the tokens of each shard. All stores have the same shards, and the keys of one fit
-    /// into the processor's cache.
+    /// Returns the token range of each shard. Listing shard by shard keeps the keys in the CPU
+    /// cache.
     fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
-        self.hosts
-            .processes()
-            .take(1)
-            .flat_map(|(_, process)| process.replica().store().shard_ranges())
+        // All stores have the same shards, so any running node can tell.
+        let first_process = self.hosts.processes().take(1);
+        first_process.flat_map(|(_, process)| process.replica().store().shard_ranges())
     }
 
-    /// Adds the keys of the shard `range` that `select` accepts to `stored`.
+    /// Adds the keys of the shard `range` that `select` accepts to `stored`, and counts each node's
+    /// copies of them.
     fn add_keys(&self, stored: &mut StoredKeys, range: TokenRange, select: impl Fn(&Key) -> bool) {
-        let mut newest = KeyMap::default();
+        // Find the newest state of each key on any node.
+        let mut newest_states = KeyMap::default();
         let mut last_digest = None;
-        let mut copies = 0;
+        let mut last_copies = 0;
         for (id, process) in self.hosts.processes() {
             let store = process.replica().store();
-            // With no more nodes than replicas, as by default, a node usually has what the one
-            // before it had.
+
+            // A shard that equals the previous node's adds no key and has as many copies, so it is
+            // not listed again. That is the usual case if every node is a replica of every key.
             let digest = store.shard_digest(range.first);
-            if digest.is_none() || digest != last_digest {
+            let equals_last = digest.is_some() && digest == last_digest;
+            if !equals_last {
                 last_digest = digest;
-                copies = 0;
-                store.list_unsorted(range, self.now, &select, |mut listed| {
-                    hide_cleared(&mut listed, &self.topology);
-                    copies += u64::from(listed.visible);
-                    let state = (listed.version, listed.visible, listed.has_intent);
-                    let known = newest.get_or_insert_with(&listed.key, || state);
-                    *known = state.max(*known);
-                });
+                last_copies = self.merge_shard(store, range, &select, &mut newest_states);
             }
-            *stored.copies.entry(id).or_default() += copies;
+            *stored.copies.entry(id).or_default() += last_copies;
         }
 
         // Tombstones are dropped only now, so that one hides the older values on other nodes.
-        let live = newest
-            .iter()
-            .filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
-        stored.keys.extend(live.map(|(key, _)| key.clone()));
+        for (key, state) in newest_states.iter() {
+            if self.has_value(key, *state) {
+                stored.keys.push(key.clone());
+            }
+        }
     }
 
-    /// Returns true if the key has a value, given its newest listing. The intent of a committed
+    /// Merges the selected keys of one store's shard into `newest_states`. Returns how many of them
+    /// have a visible value in that store.
+    fn merge_shard(
+        &self,
+        store: &Store,
+        range: TokenRange,
+        select: impl Fn(&Key) -> bool,
+        newest_states: &mut KeyMap<KeyState>,
+    ) -> u64 {
+        let mut copies = 0;
+        store.list_unsorted(range, self.now, &select, |mut listing| {
+            hide_cleared(&mut listing, &self.topology);
+            let KeyListing { key, version, visible: is_visible, has_intent } = listing;
+            if is_visible {
+                copies += 1;
+            }
+
+            let state = KeyState { version, is_visible, has_intent };
+            let newest = newest_states.get_or_insert_with(&key, || state);
+            *newest = state.max(*newest);
+        });
+        copies
+    }
+
+    /// Returns true if a key has a value, given its newest state. The intent of a committed
     /// transaction counts.
-    fn has_value(&self, key: &Key, is_visible: bool, has_intent: bool) -> bool {
+    fn has_value(&self, key: &Key, newest: KeyState) -> bool {
+        let KeyState { is_visible, has_intent, .. } = newest;
         if !has_intent {
             return is_visible;
         }
@@ -192,8 +231,10 @@ impl World {
 
     /// Returns the value of `key` on one node; `None` if the node is not running, or is just
     /// writing the value. Unlike a read, this changes nothing.
-    pub(crate) fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
-        let entry = self.hosts.entry_at(self.hosts.find(node).ok()?, &Key::new(key).ok()?)?;
+    pub(crate) fn peek(&self, name: &str, key: &[u8]) -> Option<Option<Value>> {
+        let id = self.hosts.find(name).ok()?;
+        let key = Key::new(key).ok()?;
+        let entry = self.hosts.entry_at(id, &key)?;
         Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
     }
 
@@ -218,10 +259,14 @@ impl World {
     /// expired keys count until they are dropped.
     pub(crate) fn held_copies(&self) -> u64 {
         let cleared_before = self.topology.record().cleared_before;
-        let replicas = self.hosts.processes().map(|(_, process)| process.replica());
-        // A node that has not heard of a clearing yet still holds the cleared keys.
-        let current =
-            replicas.filter(|replica| replica.topology().record().cleared_before >= cleared_before);
-        current.map(|replica| replica.store().stats().keys).sum()
+        let mut copies = 0;
+        for (_, process) in self.hosts.processes() {
+            let replica = process.replica();
+            // A node that has not heard of a clear yet still holds the cleared keys.
+            if replica.topology().record().cleared_before >= cleared_before {
+                copies += replica.store().stats().keys;
+            }
+        }
+        copies
     }
 }

@@ -38,7 +38,7 @@ impl DiskFailure {
         }
     }
 
-    /// Passes it to the disk wrapper of a node.
+    /// Injects the failure into a node's disk wrapper.
     pub(super) fn apply(self, disk: &FaultyDisk) {
         match self {
             DiskFailure::OneSync { good } => disk.fail_syncs_after(good, SyncFault::OnceThenLie),
@@ -80,20 +80,21 @@ impl World {
     pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
         let id = self.hosts.find_running(label)?;
         let Some(store) = self.hosts.store(id) else { return Ok(()) };
-        let mut ends: Vec<_> =
-            self.hosts.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
-        ends.extend(store.ballot_end());
+        let versions = self.hosts.versions_at(id);
+        let mut record_ends: Vec<_> =
+            versions.keys().filter_map(|key| store.entry_end(key)).collect();
+        record_ends.extend(store.ballot_end());
 
-        if self.dir.rot_record(label, ends) {
+        if self.dir.rot_record(label, record_ends) {
             self.faults.rotten.insert(id);
             self.expose_reads(id, false);
-            self.note_fault(Some(id), "rotten record", 0, None, true, sink);
+            self.note_fault(Some(id), "rotten record", true, sink);
         }
         Ok(())
     }
 
-    /// Ends the rot under a node. Returns its file, offset and bit, unless a merge has replaced
-    /// that file.
+    /// Ends a node's bit rot. Returns the file, the offset and the bit, unless a compaction has
+    /// replaced that file.
     pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
         if self.faults.rotten.remove(&id) {
             self.dir.disk_of(&self.hosts.label(id)).take_rot()
@@ -102,15 +103,15 @@ impl World {
         }
     }
 
-    /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are
-    /// meant to be over.
+    /// Ends the bit rot of all nodes whose logs are still running. Otherwise it could stop a log
+    /// after the faults are meant to be over.
     pub(super) fn end_unnoticed_rot(&mut self) {
         for id in self.hosts.ids_where(|id, _| self.hosts.is_readable(id)) {
             self.take_rot(id);
         }
     }
 
-    /// Lets the reads of a node meet the faults of its disk, or ends that.
+    /// Turns the read faults of a node's disk on while node code runs, and off again afterwards.
     #[inline]
     pub(super) fn expose_reads(&mut self, id: NodeId, are_exposed: bool) {
         // This runs twice for every step of a node, and most runs have no such fault.

@@ -37,9 +37,9 @@ impl World {
         };
 
         if source == ValueSource::Disk {
-            let ends = self.start_disk_io(node, self.config.miss_cost);
+            let read_end = self.start_disk_io(node, self.config.miss_cost);
             if let Some(process) = self.hosts.process_mut(node) {
-                process.disk_reads.insert(key.token(), ends);
+                process.disk_reads.insert(key.token(), read_end);
             }
         }
 
@@ -58,21 +58,21 @@ impl World {
         let Body::Request(Request::Get { .. }) = envelope.body else { return false };
         let Some(process) = self.hosts.process(envelope.to) else { return false };
         let get = (envelope.from, without_send_time(envelope.request_id));
-        process.waiting_gets.get(&get).is_some_and(|ends| *ends >= self.now)
+        process.waiting_gets.get(&get).is_some_and(|read_end| *read_end >= self.now)
     }
 
     /// If the message is a reply that must wait for the disk, notes that and returns until when.
     #[inline]
     pub(super) fn hold_reply(&mut self, envelope: &Envelope) -> Option<Time> {
-        let ends = self.poll_disk_read(envelope)?;
+        let read_end = self.poll_disk_read(envelope)?;
         let get = (envelope.to, without_send_time(envelope.request_id));
-        self.hosts.process_mut(envelope.from)?.waiting_gets.insert(get, ends);
-        Some(ends)
+        self.hosts.process_mut(envelope.from)?.waiting_gets.insert(get, read_end);
+        Some(read_end)
     }
 
     /// Notes that a reply no longer waits for the disk.
     pub(super) fn release_reply(&mut self, reply: &Envelope) {
-        // Forget the read. If a later miss has begun another, this reply does not wait for that.
+        // Forget the finished read. The reply leaves even if a later miss has begun another read.
         self.poll_disk_read(reply);
         if let Some(process) = self.hosts.process_mut(reply.from) {
             process.waiting_gets.remove(&(reply.to, without_send_time(reply.request_id)));
@@ -89,9 +89,9 @@ impl World {
         let Body::Answer(Ok(Reply::Value { token, .. })) = envelope.body else { return None };
         let now = self.now;
         let reads = &mut self.hosts.process_mut(envelope.from)?.disk_reads;
-        let ends = *reads.get(&token)?;
-        if ends > now {
-            return Some(ends);
+        let read_end = *reads.get(&token)?;
+        if read_end > now {
+            return Some(read_end);
         }
         reads.remove(&token);
         None

@@ -49,7 +49,7 @@ impl ClusterDir {
             Backing::Directory { new_uid, .. } => new_uid,
             Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
         };
-        let fresh = Manifest {
+        let new_manifest = Manifest {
             clock: ClockKind::Virtual,
             replicas: config.replicas,
             vnodes: config.vnodes,
@@ -58,10 +58,10 @@ impl ClusterDir {
         };
 
         let (directory, labels) = match backing {
-            Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
-            Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
+            Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &new_manifest)?,
+            Backing::Disk(disk) => Directory::on_disk(disk, &new_manifest)?,
             Backing::Directory { locked, replicas, vnodes, .. } => {
-                let (directory, labels) = Directory::open_locked(locked, &fresh)?;
+                let (directory, labels) = Directory::open_locked(locked, &new_manifest)?;
                 directory.check_flags(replicas, vnodes)?;
                 (directory, labels)
             }
@@ -79,30 +79,29 @@ impl ClusterDir {
         Ok((dir, labels))
     }
 
-    /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
+    /// Reads the number of power losses of each node in earlier sessions.
     ///
-    /// Without an intact note, the nodes keep these ids only if the directory `was_closed` with all
+    /// If the note is missing or corrupt, the numbers are derived from `logged_boot_ids`, the boot
+    /// id in each node's log. The nodes keep these ids only if the directory `was_closed` with all
     /// of them up. Otherwise any node may have lost power, so each gets a new one.
     pub(crate) fn load_power_losses<'a>(
         &mut self,
-        logged: impl Iterator<Item = (&'a str, u128)>,
+        logged_boot_ids: impl Iterator<Item = (&'a str, u128)>,
         was_closed: bool,
     ) -> Result<(), StorageError> {
-        let Some(note) = self.directory.read_checked_note(Note::Boots)? else {
-            // A boot id is one more than the count.
-            let count = |boot: u128| (boot as u64).wrapping_sub(was_closed.into());
-            self.power_losses =
-                logged.map(|(label, boot)| (label.to_owned(), count(boot))).collect();
-            // The cluster must open on a full disk. The next session then makes the same
-            // assumption.
-            let _ = self.save_power_losses();
+        if let Some(note) = self.directory.read_checked_note(Note::Boots)? {
+            self.power_losses = note.lines().filter_map(parse_power_losses).collect();
             return Ok(());
-        };
+        }
 
-        let lines = note.lines().filter_map(|line| line.split_once(' '));
-        self.power_losses = lines
-            .filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?)))
-            .collect();
+        self.power_losses.clear();
+        for (label, boot_id) in logged_boot_ids {
+            // A boot id is one more than the count, so the full id counts one further power loss.
+            let count = if was_closed { (boot_id as u64).wrapping_sub(1) } else { boot_id as u64 };
+            self.power_losses.insert(label.to_owned(), count);
+        }
+        // The cluster must open on a full disk. The next session then makes the same assumption.
+        let _ = self.save_power_losses();
         Ok(())
     }
 
@@ -191,6 +190,12 @@ impl ClusterDir {
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..options }).ok()
     }
+}
+
+/// Parses a line of [`ClusterDir::save_power_losses`].
+fn parse_power_losses(line: &str) -> Option<(String, u64)> {
+    let (label, count) = line.split_once(' ')?;
+    Some((label.to_owned(), count.parse().ok()?))
 }
 
 /// Returns the id of a cluster that has no real directory.

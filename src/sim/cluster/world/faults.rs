@@ -18,6 +18,9 @@
 //! faults. Slowness, skew and disk faults belong to the host and outlive its process; a pause ends
 //! with the process.
 //!
+//! A method that injects a fault has three steps: it changes that state, tells the observers with
+//! `note_fault`, and returns a [`FaultReport`] for the operator.
+//!
 //! Caveat: a WAL stopped by a disk fault stays stopped until its node restarts, because a later
 //! success proves nothing.
 
@@ -46,43 +49,57 @@ const SLOW_DISK: f64 = 100.0;
 /// The number of messages that can wait for a paused process. As with a full socket buffer, later
 /// ones are lost.
 const MAX_WAITING: usize = 10_000;
-/// The requests per second of a node while a campaign heals. No work of the healing keeps it busy
-/// for long.
+/// The capacity of a node while a campaign heals, in requests per second. It is high enough that
+/// healing never keeps a node busy for long.
 const AMPLE_CAPACITY: u64 = 20_000;
 
-/// The faults of single nodes, and what past faults have left behind.
+/// The faults of single nodes, and the lasting effects of past faults.
 #[derive(Debug, Default)]
 pub struct Faults {
+    /// The factor by which each slow node is slower.
     slow: BTreeMap<NodeId, f64>,
+    paused: BTreeMap<NodeId, PausedInbox>,
+    kills: BTreeMap<NodeId, ScheduledKill>,
+
     /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
-    /// The lowest and the highest offset that any clock has had. Versions and floors outlive the
-    /// fault.
-    pub(crate) skew_range: (i64, i64),
-    /// The time at which no version or clock is ahead any more because of a skew that has ended.
-    pub(crate) skew_outlived: Time,
+    /// The lowest offset that any clock has ever had, at most 0. It stays when the skew ends,
+    /// because the versions from that clock stay too.
+    pub(crate) lowest_skew: i64,
+    /// The highest such offset, at least 0.
+    pub(crate) highest_skew: i64,
+    /// The time from which no version or clock is ahead because of a skew that has ended.
+    pub(crate) skew_effects_end: Time,
     /// The last time at which a clock was set back.
     pub clock_set_back: Time,
+
     disks: BTreeMap<NodeId, DiskFault>,
-    /// The failing disks that do not simply fail every sync.
+    /// The failure modes of those failing disks that do not simply fail every fsync.
     pub(super) disk_failures: BTreeMap<NodeId, DiskFailure>,
-    /// The running nodes under which a record has rotted.
+    /// The running nodes that have a record with bit rot.
     pub(super) rotten: BTreeSet<NodeId>,
-    paused: BTreeMap<NodeId, PausedInbox>,
-    /// The stage at which each node dies, and true if it loses power.
-    kills: BTreeMap<NodeId, (KillStage, bool)>,
-    traps: Vec<(NodeId, Trap)>,
-    /// The messages that traps hold back. A trap adds at most one.
-    held: Vec<HeldMessage>,
-    /// The number of those that their receivers' next terms have released.
-    pub released_by_term: u64,
-    /// The last time at which a fault began or ended.
-    changed: Time,
     /// The end of the last commit or read that a slow disk began. Healing the disk does not shorten
     /// it.
     pub(crate) slow_until: Time,
+
+    /// The traps that have not sprung yet, each with its node.
+    traps: Vec<(NodeId, Trap)>,
+    /// The messages that traps hold back. A trap adds at most one.
+    held_messages: Vec<HeldMessage>,
+    /// The number of held messages that were released because their receiver entered a new term.
+    pub released_by_term: u64,
+
+    /// The last time at which a fault began or ended.
+    last_change: Time,
     /// The last time at which a process started or ended, or the voters changed.
     pub last_disruption: Time,
+}
+
+/// A kill that waits for a ring change to reach a stage.
+#[derive(Clone, Copy, Debug)]
+struct ScheduledKill {
+    at: KillStage,
+    power_loss: bool,
 }
 
 /// The events that wait for a paused process.
@@ -111,32 +128,36 @@ impl Faults {
             && self.kills.is_empty()
     }
 
-    /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that
-    /// are yet to come do not.
+    /// Returns true if no fault loses or delays anything. Duplicates, clock skew and scheduled
+    /// kills may still be active.
     pub fn delay_nothing(&self, network: &Network) -> bool {
-        let are_disks_sound = self.disks.is_empty() && self.rotten.is_empty();
-        network.is_reliable() && self.slow.is_empty() && are_disks_sound && self.paused.is_empty()
+        let are_disks_healthy = self.disks.is_empty() && self.rotten.is_empty();
+        network.is_reliable() && self.slow.is_empty() && are_disks_healthy && self.paused.is_empty()
     }
 
-    /// Returns the faults of one node.
-    pub fn of_node(&self, id: NodeId, hosts: &Hosts) -> Vec<Fault> {
-        let node = || hosts.label(id);
-
-        let pause = self.paused.get(&id).map(|_| Fault::Pause { node: node() });
-        let slow = self.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
-        let skew = self.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
-        let disk =
-            self.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
-        let kill = self.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill {
-            node: node(),
-            at,
-            power_loss,
-        });
-        [pause, slow, skew, disk, kill].into_iter().flatten().collect()
+    /// Returns the active faults of one node.
+    pub fn active_on(&self, id: NodeId, hosts: &Hosts) -> Vec<Fault> {
+        let mut faults = Vec::new();
+        if self.is_paused(id) {
+            faults.push(Fault::Pause { node: hosts.label(id) });
+        }
+        if let Some(&factor) = self.slow.get(&id) {
+            faults.push(Fault::Slow { node: hosts.label(id), factor });
+        }
+        if let Some(&us) = self.skew.get(&id) {
+            faults.push(Fault::Skew { node: hosts.label(id), us });
+        }
+        if let Some(&fault) = self.disks.get(&id) {
+            faults.push(Fault::Disk { node: hosts.label(id), fault: Some(fault) });
+        }
+        if let Some(&ScheduledKill { at, power_loss }) = self.kills.get(&id) {
+            faults.push(Fault::ScheduledKill { node: hosts.label(id), at, power_loss });
+        }
+        faults
     }
 
-    /// Like [`Faults::delay_nothing`], for the faults of one node.
-    pub(crate) fn is_prompt(&self, id: NodeId) -> bool {
+    /// Returns true if a node is not slow, not paused, and has no disk fault.
+    pub(crate) fn is_unimpaired(&self, id: NodeId) -> bool {
         !self.slow.contains_key(&id) && !self.disks.contains_key(&id) && !self.is_paused(id)
     }
 
@@ -162,15 +183,22 @@ impl Faults {
     /// Returns the time from which skews have no effect any more; [`Time::NEVER`] while a clock is
     /// wrong.
     pub(crate) fn clocks_right_since(&self) -> Time {
-        if self.skew.is_empty() { self.skew_outlived } else { Time::NEVER }
+        if self.skew.is_empty() { self.skew_effects_end } else { Time::NEVER }
     }
 
-    /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its
-    /// last reading.
-    fn end_skew(&mut self, node: NodeId, now: Time) {
-        if let Some(us) = self.skew.remove(&node) {
-            let reading = now + Duration::from_micros(us.max(0).unsigned_abs());
-            self.skew_outlived = self.skew_outlived.max(reading + MAX_AHEAD);
+    /// Replaces the clock offset of a node. An offset of 0 ends the skew.
+    fn set_skew(&mut self, node: NodeId, us: i64, now: Time) {
+        // The versions from the old clock stay ahead until the other clocks have reached its last
+        // reading.
+        if let Some(old_us) = self.skew.remove(&node) {
+            let last_reading = now + Duration::from_micros(old_us.max(0).unsigned_abs());
+            self.skew_effects_end = self.skew_effects_end.max(last_reading + MAX_AHEAD);
+        }
+
+        if us != 0 {
+            self.skew.insert(node, us);
+            self.lowest_skew = self.lowest_skew.min(us);
+            self.highest_skew = self.highest_skew.max(us);
         }
     }
 
@@ -181,8 +209,10 @@ impl Faults {
 
     /// Returns the factor by which a node's commits and disk reads are slower.
     pub(crate) fn disk_slowness(&self, node: NodeId) -> f64 {
-        let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
-        self.slowness(node) * disk
+        match self.disks.get(&node) {
+            Some(DiskFault::Slow) => self.slowness(node) * SLOW_DISK,
+            _ => self.slowness(node),
+        }
     }
 
     pub(crate) fn is_paused(&self, node: NodeId) -> bool {
@@ -195,20 +225,34 @@ impl Faults {
         !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
     }
 
-    /// Returns the events that wait for paused processes, or for their receivers' next terms.
+    /// Returns the events that wait for paused processes, and the messages that traps hold back.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
-        self.paused
-            .values()
-            .flat_map(|inbox| &inbox.events)
-            .chain(self.held.iter().map(|held| &held.arrival))
+        let deferred_events = self.paused.values().flat_map(|inbox| &inbox.events);
+        let held_arrivals = self.held_messages.iter().map(|message| &message.arrival);
+        deferred_events.chain(held_arrivals)
+    }
+
+    /// Counts down the traps of `nodes` that wait for `event`, until one reaches 0. Returns the
+    /// index of that trap.
+    fn count_down_traps(&mut self, nodes: &[NodeId], event: TrapEvent) -> Option<usize> {
+        for (index, (node, trap)) in self.traps.iter_mut().enumerate() {
+            if nodes.contains(node) && trap.event == event {
+                trap.nth = trap.nth.saturating_sub(1);
+                if trap.nth == 0 {
+                    return Some(index);
+                }
+            }
+        }
+        None
     }
 
     /// Removes the scheduled kill of a node. If it had one, returns whether it is a power loss.
     pub(crate) fn take_kill(&mut self, node: NodeId) -> Option<bool> {
-        self.kills.remove(&node).map(|(_, power_loss)| power_loss)
+        self.kills.remove(&node).map(|kill| kill.power_loss)
     }
 }
 
+/// Network faults.
 impl World {
     /// Implements [`Cluster::partition`](crate::cluster::Cluster::partition).
     pub(crate) fn partition(
@@ -218,26 +262,28 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let mut partition = Partition { sides: Vec::new(), is_one_way };
-        let mut named = BTreeSet::new();
+        let mut seen_nodes = BTreeSet::new();
         for side in sides {
-            let nodes = side
-                .iter()
-                .map(|label| self.hosts.find(label))
-                .collect::<Result<BTreeSet<NodeId>, _>>()?;
-            if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
-                return Err(Error::TwoSides { label: self.hosts.label(*twice) });
+            let mut nodes = BTreeSet::new();
+            for label in side {
+                nodes.insert(self.hosts.find(label)?);
             }
+            if let Some(&duplicate) = nodes.intersection(&seen_nodes).next() {
+                return Err(Error::TwoSides { label: self.hosts.label(duplicate) });
+            }
+            seen_nodes.extend(&nodes);
             partition.sides.push(nodes);
         }
 
-        let complete = self.network.partition(partition, &self.hosts);
-        self.faults.changed = self.now;
-        sink.observe(self, Observation::Partitioned(&complete));
+        // If only one side was given, the network adds the other.
+        let partition = self.network.partition(partition, &self.hosts);
+        self.faults.last_change = self.now;
+        sink.observe(self, Observation::Partitioned(&partition));
 
-        let bystanders =
-            self.hosts.labels_of(self.hosts.ids().filter(|id| !complete.contains(**id)));
-        let fault = partition_fault(&complete, &self.hosts);
-        Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
+        let mut report = self.fault_report(partition_fault(&partition, &self.hosts), true);
+        let bystanders = self.hosts.ids().filter(|id| !partition.contains(**id));
+        report.bystanders = self.hosts.labels_of(bystanders);
+        Ok(report)
     }
 
     /// Implements [`Cluster::drop_messages`](crate::cluster::Cluster::drop_messages).
@@ -245,7 +291,7 @@ impl World {
         let is_on = percent > 0.0;
         self.network.set_drop(percent);
         let amount = millionths(percent / 100.0);
-        self.note_fault(None, "drop", amount, Some(FaultUnit::Probability), is_on, sink);
+        self.note_fault_amount(None, "drop", amount, Some(FaultUnit::Probability), is_on, sink);
         self.fault_report(Fault::Drop { percent }, is_on)
     }
 
@@ -254,23 +300,34 @@ impl World {
         let is_on = percent > 0.0;
         self.network.set_duplicate(percent);
         let amount = millionths(percent / 100.0);
-        self.note_fault(None, "duplicate", amount, Some(FaultUnit::Probability), is_on, sink);
+        self.note_fault_amount(
+            None,
+            "duplicate",
+            amount,
+            Some(FaultUnit::Probability),
+            is_on,
+            sink,
+        );
         self.fault_report(Fault::Duplicate { percent }, is_on)
     }
 
     /// Implements [`Rig::corrupt_gossip`](crate::cluster::Rig::corrupt_gossip).
     pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
         self.network.set_corrupt(percent);
-        self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
+        self.note_fault_amount(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
     }
 
     /// Replaces the latency of messages.
     pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
         self.network.set_latency(Some(latency.clone()));
-        self.note_fault(None, "latency", 0, None, true, sink);
+        self.note_fault(None, "latency", true, sink);
         self.fault_report(Fault::Latency(latency), true)
     }
+}
 
+/// Slow nodes, clock skew and disk faults. They belong to the host, so they can be ended while its
+/// node is down.
+impl World {
     /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
     pub(crate) fn slow(
         &mut self,
@@ -279,17 +336,22 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
-        // The fault outlives the process, so it can be ended while the node is down.
-        let id = if is_on { self.hosts.find_running(label) } else { self.hosts.find(label) }?;
+        let id = if is_on { self.hosts.find_running(label)? } else { self.hosts.find(label)? };
 
-        set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
+        if is_on {
+            self.faults.slow.insert(id, factor);
+        } else {
+            self.faults.slow.remove(&id);
+        }
         self.network.set_slow(id, factor);
-        self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
-        let notes = if is_on { Vec::new() } else { self.disk_note(id).into_iter().collect() };
-        Ok(FaultReport {
-            notes,
-            ..self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on)
-        })
+        let amount = millionths(factor);
+        self.note_fault_amount(Some(id), "slow", amount, Some(FaultUnit::Factor), is_on, sink);
+
+        let mut report = self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on);
+        if !is_on {
+            report.notes.extend(self.disk_note(id));
+        }
+        Ok(report)
     }
 
     /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
@@ -300,13 +362,16 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let is_on = us != 0;
-        let id = if is_on { self.hosts.find_running(label) } else { self.hosts.find(label) }?;
+        let id = if is_on { self.hosts.find_running(label)? } else { self.hosts.find(label)? };
         self.set_clock(id, us, sink);
-        let note = if is_on { self.stopped_clock_note(id) } else { self.future_versions_note() };
-        Ok(FaultReport {
-            notes: note.into_iter().collect(),
-            ..self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on)
-        })
+
+        let mut report = self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on);
+        if is_on {
+            report.notes.extend(self.stopped_clock_note(id));
+        } else {
+            report.notes.extend(self.future_versions_note());
+        }
+        Ok(report)
     }
 
     /// Returns a note if a clock was set back by more than the time that has passed.
@@ -319,7 +384,7 @@ impl World {
         Some(format!("a clock cannot go below 0, so the full skew needs `advance {seconds}s`"))
     }
 
-    /// Returns a note on what a clock that was ahead has left behind.
+    /// Returns a note if a clock that was ahead has left versions in the future.
     pub(crate) fn future_versions_note(&self) -> Option<String> {
         let ahead = self.newest.time.since(self.now);
         if ahead <= MAX_AHEAD {
@@ -341,24 +406,20 @@ impl World {
     }
 
     fn set_clock(&mut self, id: NodeId, us: i64, sink: &mut impl Sink) {
-        let is_on = us != 0;
         if us < self.faults.skew(id) {
             self.faults.clock_set_back = self.now;
             sink.observe(self, Observation::ClockSetBack(id));
         }
+        self.faults.set_skew(id, us, self.now);
 
-        let faults = &mut self.faults;
-        faults.end_skew(id, self.now);
-        set_or_remove(&mut faults.skew, id, is_on.then_some(us));
-        let (lowest, highest) = faults.skew_range;
-        faults.skew_range = (lowest.min(us), highest.max(us));
-
-        let what = match us {
+        let kind = match us {
             ..0 => "clock behind",
             0 => "clock",
             1.. => "clock ahead",
         };
-        self.note_fault(Some(id), what, us.unsigned_abs(), Some(FaultUnit::Offset), is_on, sink);
+        let is_on = us != 0;
+        let amount = us.unsigned_abs();
+        self.note_fault_amount(Some(id), kind, amount, Some(FaultUnit::Offset), is_on, sink);
     }
 
     /// Implements [`Cluster::set_disk`](crate::cluster::Cluster::set_disk).
@@ -370,26 +431,31 @@ impl World {
     ) -> Result<FaultReport, Error> {
         let id = self.hosts.find(label)?;
         let is_on = fault.is_some();
-        set_or_remove(&mut self.faults.disks, id, fault);
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.had_disk_fault |= is_on;
+
+        if let Some(fault) = fault {
+            self.faults.disks.insert(id, fault);
+            if let Some(host) = self.hosts.get_mut(id) {
+                host.had_disk_fault = true;
+            }
+        } else {
+            self.faults.disks.remove(&id);
         }
         self.faults.disk_failures.remove(&id);
         self.apply_disk_fault(id);
 
-        let what = match fault {
+        let kind = match fault {
             Some(DiskFault::Full) => "disk full",
             Some(DiskFault::Slow) => "disk slow",
             Some(DiskFault::Failing) => "disk failing",
             None => "disk",
         };
-        self.note_fault(Some(id), what, 0, None, is_on, sink);
+        self.note_fault(Some(id), kind, is_on, sink);
 
-        let notes = if is_on { Vec::new() } else { self.disk_note(id).into_iter().collect() };
-        Ok(FaultReport {
-            notes,
-            ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on)
-        })
+        let mut report = self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on);
+        if !is_on {
+            report.notes.extend(self.disk_note(id));
+        }
+        Ok(report)
     }
 
     /// Passes a node's disk fault to its disk wrapper.
@@ -397,7 +463,8 @@ impl World {
         let disk = self.dir.disk_of(&self.hosts.label(id));
         disk.clear_faults();
         if let Some(failure) = self.faults.disk_failures.get(&id) {
-            return failure.apply(&disk);
+            failure.apply(&disk);
+            return;
         }
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
@@ -406,7 +473,10 @@ impl World {
             Some(DiskFault::Slow) | None => {}
         }
     }
+}
 
+/// Pauses.
+impl World {
     /// Implements [`Cluster::pause`](crate::cluster::Cluster::pause).
     pub(crate) fn pause(
         &mut self,
@@ -419,7 +489,7 @@ impl World {
         }
 
         self.faults.paused.insert(id, PausedInbox::default());
-        self.note_fault(Some(id), "pause", 0, None, true, sink);
+        self.note_fault(Some(id), "pause", true, sink);
         self.clients.orphan(id, self.now, &mut self.queue);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
     }
@@ -432,23 +502,21 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<(FaultReport, Vec<SimEvent>), Error> {
         let id = self.hosts.find_running(label)?;
-        let inbox =
-            self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
-        let waited = inbox.messages as u64;
-        self.note_fault(Some(id), "pause", waited, None, false, sink);
-
-        let report = FaultReport {
-            waited: Some(waited),
-            ..self.fault_report(Fault::Pause { node: label.to_owned() }, false)
+        let Some(inbox) = self.faults.paused.remove(&id) else {
+            return Err(Error::NotPaused { label: label.to_owned() });
         };
+        let messages = inbox.messages as u64;
+        self.note_fault_amount(Some(id), "pause", messages, None, false, sink);
+
+        let mut report = self.fault_report(Fault::Pause { node: label.to_owned() }, false);
+        report.waited = Some(messages);
         Ok((report, inbox.events))
     }
 
     /// Queues an event for its paused process.
     pub(crate) fn defer(&mut self, event: SimEvent, sink: &mut impl Sink) {
-        let Some(inbox) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else {
-            return;
-        };
+        let Some(node) = event.node() else { return };
+        let Some(inbox) = self.faults.paused.get_mut(&node) else { return };
 
         // Only network messages can be lost. The node would never get a lost timer or commit again.
         if event.is_in_flight() {
@@ -463,25 +531,28 @@ impl World {
 
     /// Ends the pause of a process that has died. The waiting events are lost.
     pub(crate) fn discard_deferred(&mut self, id: NodeId, sink: &mut impl Sink) {
-        let inbox = self.faults.paused.remove(&id).unwrap_or_default();
+        let Some(inbox) = self.faults.paused.remove(&id) else { return };
         for event in inbox.events {
             self.discard(event, sink);
         }
     }
 
+    /// Drops an event for a paused process, and reports the loss if the event carries a message.
     fn discard(&mut self, event: SimEvent, sink: &mut impl Sink) {
         match event {
             SimEvent::Arrive { envelope, number, .. } if envelope.travels() => {
                 self.lose_message(&envelope, number, LossCause::Unread, sink);
             }
             SimEvent::DiskRead { envelope, number } => {
-                let cause = LossCause::Unsent;
-                sink.observe(self, Observation::Lost { envelope: &envelope, number, cause });
+                self.report_loss(&envelope, number, LossCause::Unsent, sink);
             }
             _ => {}
         }
     }
+}
 
+/// Scheduled kills and traps. Each strikes once.
+impl World {
     /// Kills a node once, when a ring change reaches a stage. Healing cancels it.
     ///
     /// The node dies when the leader learns that the stage is committed. Messages sent before that
@@ -494,16 +565,17 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let id = self.hosts.find_running(label)?;
-        self.faults.kills.insert(id, (at, power_loss));
-        self.note_fault(Some(id), at.description(), 0, None, true, sink);
+        self.faults.kills.insert(id, ScheduledKill { at, power_loss });
+        self.note_fault(Some(id), at.description(), true, sink);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
     }
 
+    /// Schedules the kills that wait for `stage`, which a ring change has just reached.
     pub(crate) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
         // The kill is an event of its own, because the outputs of a node are being handled right
         // now.
-        for (&node, (at, _)) in &self.faults.kills {
-            if at.stage() == stage {
+        for (&node, kill) in &self.faults.kills {
+            if kill.at.stage() == stage {
                 self.queue.schedule(self.now, SimEvent::ScheduledKill { node });
             }
         }
@@ -512,12 +584,13 @@ impl World {
     /// Implements [`Rig::set_trap`](crate::cluster::Rig::set_trap).
     pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         let node = self.hosts.find(&trap.node)?;
-        self.faults.traps.retain(|(at, set)| (*at, set.event) != (node, trap.event));
+        self.faults.traps.retain(|(old_node, old)| *old_node != node || old.event != trap.event);
         self.faults.traps.push((node, trap));
         Ok(())
     }
 
-    /// Shows a message to the traps, and springs the first one that waits for it.
+    /// Springs the first trap that waits for this message, and returns the message's fate. Without
+    /// a trap, the message arrives after `delay`.
     pub(crate) fn spring_trap(
         &mut self,
         envelope: &Envelope,
@@ -532,11 +605,11 @@ impl World {
 
         match trap.effect {
             TrapEffect::Lose => TrapFate::Lost,
-            TrapEffect::Delay(more) => TrapFate::Arrives(delay + more),
+            TrapEffect::Delay(extra_delay) => TrapFate::Arrives(delay + extra_delay),
             // A node that is down has no term.
             TrapEffect::Hold(_) if self.hosts.is_down(envelope.to) => TrapFate::Arrives(delay),
-            TrapEffect::Hold(more) => TrapFate::Held(more),
-            TrapEffect::Repeat(more) => {
+            TrapEffect::Hold(extra_delay) => TrapFate::Held(extra_delay),
+            TrapEffect::Repeat(extra_delay) => {
                 self.network.count_duplicate();
                 sink.observe(self, Observation::Duplicated(envelope));
                 let duplicate = SimEvent::Arrive {
@@ -544,7 +617,7 @@ impl World {
                     is_damaged: false,
                     number,
                 };
-                self.queue.schedule(self.now + delay + more, duplicate);
+                self.queue.schedule(self.now + delay + extra_delay, duplicate);
                 TrapFate::Arrives(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
@@ -565,78 +638,73 @@ impl World {
     /// Keeps the `arrival` of a message until `delay` after its receiver has entered a later term.
     pub(super) fn hold(&mut self, receiver: NodeId, delay: Duration, arrival: SimEvent) {
         let term = self.hosts.term_of(receiver);
-        self.faults.held.push(HeldMessage { receiver, term, delay, arrival });
+        self.faults.held_messages.push(HeldMessage { receiver, term, delay, arrival });
     }
 
-    /// Lets the messages go that were held for a node in an earlier term.
+    /// Releases the messages that were held for a node in an earlier term.
     #[inline]
     pub(super) fn release_in_new_term(&mut self, id: NodeId) {
         // This runs after every step of a node, and usually no message is held.
-        if !self.faults.held.is_empty() {
-            let term = self.hosts.term_of(id);
-            self.faults.released_by_term +=
-                self.release(|held| held.receiver == id && held.term < term);
+        if self.faults.held_messages.is_empty() {
+            return;
         }
+        let term = self.hosts.term_of(id);
+        let count = self.release_held(|message| message.receiver == id && message.term < term);
+        self.faults.released_by_term += count;
     }
 
     /// Schedules the arrival of the held messages that are due, and returns their number.
-    fn release(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> u64 {
-        let mut released = 0;
-        for HeldMessage { delay, arrival, .. } in
-            self.faults.held.extract_if(.., |held| is_due(held))
-        {
-            self.queue.schedule(self.now + delay, arrival);
-            self.faults.changed = self.now;
-            released += 1;
+    fn release_held(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> u64 {
+        let mut count = 0;
+        for message in self.faults.held_messages.extract_if(.., |message| is_due(message)) {
+            self.queue.schedule(self.now + message.delay, message.arrival);
+            self.faults.last_change = self.now;
+            count += 1;
         }
-        released
+        count
     }
 
-    /// Shows the traps a sync of `node` that would be done at `ends`.
+    /// Springs the trap that waits for this fsync of `node`, if any. The node then dies at the time
+    /// `ends`, just before the fsync completes.
     pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time, sink: &mut impl Sink) {
-        let sprung = self.take_trap(&[node], TrapEvent::DiskSync, sink);
-        if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
+        let Some((_, trap)) = self.take_trap(&[node], TrapEvent::DiskSync, sink) else { return };
+        if let TrapEffect::Kill { power_loss, down_for } = trap.effect {
             self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
         }
     }
 
-    /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has
-    /// waited for it.
+    /// Counts `event` at the traps of `nodes`. Removes and returns the first trap that springs.
     fn take_trap(
         &mut self,
         nodes: &[NodeId],
         event: TrapEvent,
         sink: &mut impl Sink,
     ) -> Option<(NodeId, Trap)> {
-        let traps = &mut self.faults.traps;
-        let mut sprung = None;
-        for (index, (node, trap)) in traps.iter_mut().enumerate() {
-            if nodes.contains(node) && trap.event == event {
-                // `nth` counts down to the event at which the trap springs.
-                trap.nth = trap.nth.saturating_sub(1);
-                if trap.nth == 0 {
-                    sprung = Some(index);
-                    break;
-                }
-            }
-        }
-
-        let (node, trap) = traps.remove(sprung?);
-        self.faults.changed = self.now;
+        let index = self.faults.count_down_traps(nodes, event)?;
+        let (node, trap) = self.faults.traps.remove(index);
+        self.faults.last_change = self.now;
         sink.observe(self, Observation::TrapSprung { node, trap: &trap });
         Some((node, trap))
     }
+}
 
+/// Ending faults.
+impl World {
     /// Implements [`Rig::end_campaign_faults`](crate::cluster::Rig::end_campaign_faults).
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
-        self.release(|_| true);
-        self.test_options.rare_branches = false;
+        self.release_held(|_| true);
+
         // Overload ends like any other fault. Requests still pass through the queues.
-        self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
+        if let Some(capacity) = &mut self.config.capacity {
+            *capacity = Capacity::new(AMPLE_CAPACITY);
+        }
+
+        self.test_options.rare_branches = false;
         for node in self.hosts.nodes_mut() {
             node.set_rare_branches(false);
         }
+
         self.end_unnoticed_rot();
         self.corrupt_gossip(0.0, sink);
     }
@@ -646,23 +714,23 @@ impl World {
         match fault {
             Fault::Partition { .. } => {
                 self.network.end_partitions();
-                self.note_fault(None, "partition", 0, None, false, sink);
+                self.note_fault(None, "partition", false, sink);
             }
-            Fault::Drop { .. } => drop(self.drop_messages(0.0, sink)),
-            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0, sink)),
+            Fault::Drop { .. } => _ = self.drop_messages(0.0, sink),
+            Fault::Duplicate { .. } => _ = self.duplicate_messages(0.0, sink),
             Fault::Latency(_) => {
                 self.network.set_latency(None);
-                self.note_fault(None, "latency", 0, None, false, sink);
+                self.note_fault(None, "latency", false, sink);
             }
             // These calls cannot fail: the faults of their nodes were just listed.
-            Fault::Slow { node, .. } => drop(self.slow(node, 1.0, sink)),
-            Fault::Skew { node, .. } => drop(self.skew(node, 0, sink)),
-            Fault::Disk { node, .. } => drop(self.set_disk(node, None, sink)),
+            Fault::Slow { node: name, .. } => _ = self.slow(name, 1.0, sink),
+            Fault::Skew { node: name, .. } => _ = self.skew(name, 0, sink),
+            Fault::Disk { node: name, .. } => _ = self.set_disk(name, None, sink),
             Fault::Pause { .. } => {}
-            Fault::ScheduledKill { node, at, .. } => {
-                let Ok(id) = self.hosts.find(node) else { return };
+            Fault::ScheduledKill { node: name, at, .. } => {
+                let Ok(id) = self.hosts.find(name) else { return };
                 self.faults.kills.remove(&id);
-                self.note_fault(Some(id), at.description(), 0, None, false, sink);
+                self.note_fault(Some(id), at.description(), false, sink);
             }
         }
     }
@@ -671,28 +739,44 @@ impl World {
     pub(crate) fn forget_faults_of(&mut self, id: NodeId, sink: &mut impl Sink) {
         self.discard_deferred(id, sink);
         self.faults.slow.remove(&id);
-        self.faults.end_skew(id, self.now);
+        self.faults.set_skew(id, 0, self.now);
         self.faults.disks.remove(&id);
         self.faults.disk_failures.remove(&id);
         self.faults.rotten.remove(&id);
         self.faults.kills.remove(&id);
         self.faults.traps.retain(|(node, _)| *node != id);
         // Its id may be given to another node.
-        self.release(|held| held.receiver == id);
+        self.release_held(|message| message.receiver == id);
         self.network.set_slow(id, 1.0);
     }
+}
 
+/// Reports.
+impl World {
+    /// Tells the observers that a fault has begun or ended, on one `node` or on the whole cluster.
     pub(super) fn note_fault(
         &mut self,
         node: Option<NodeId>,
-        name: &'static str,
+        kind: &'static str,
+        is_on: bool,
+        sink: &mut impl Sink,
+    ) {
+        self.note_fault_amount(node, kind, 0, None, is_on, sink);
+    }
+
+    /// Like [`World::note_fault`], for a fault with an amount. The trace shows the amount only if
+    /// it has a `unit`.
+    fn note_fault_amount(
+        &mut self,
+        node: Option<NodeId>,
+        kind: &'static str,
         amount: u64,
         unit: Option<FaultUnit>,
         is_on: bool,
         sink: &mut impl Sink,
     ) {
-        self.faults.changed = self.now;
-        sink.observe(self, Observation::FaultChanged { node, name, amount, unit, is_on });
+        self.faults.last_change = self.now;
+        sink.observe(self, Observation::FaultChanged { node, name: kind, amount, unit, is_on });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
@@ -706,7 +790,8 @@ impl World {
         }
     }
 
-    /// Returns a note on what the faults of a node have left behind on its disk.
+    /// Returns a note if a fault has stopped a node's log, or has left its disk busy for a second
+    /// or more.
     pub(crate) fn disk_note(&self, id: NodeId) -> Option<String> {
         let label = self.hosts.label(id);
         if self.hosts.wal_error(id).is_some() {
@@ -727,16 +812,19 @@ impl World {
     /// Returns the active faults: network faults first, then each node's.
     pub fn faults(&self) -> Vec<Fault> {
         let mut faults = self.network.faults(&self.hosts);
-        faults.extend(self.hosts.ids().flat_map(|id| self.faults.of_node(*id, &self.hosts)));
+        for &id in self.hosts.ids() {
+            faults.extend(self.faults.active_on(id, &self.hosts));
+        }
         faults
     }
 
     /// Names everything that may disturb clients now: the faults, the nodes that are down, and a
     /// ring change.
     pub(crate) fn disturbances(&self) -> Vec<String> {
-        let faults = self.faults().into_iter().map(|fault| fault.to_string());
-        let down = self.hosts.down_nodes().into_iter().map(|node| format!("{node} down"));
-        let mut disturbances: Vec<String> = faults.chain(down).collect();
+        let mut disturbances: Vec<String> = self.faults().iter().map(Fault::to_string).collect();
+        for name in self.hosts.down_nodes() {
+            disturbances.push(format!("{name} down"));
+        }
         if self.topology.stage().is_some() {
             disturbances.push("ring change".to_owned());
         }
@@ -747,22 +835,15 @@ impl World {
     /// `None` during a fault.
     pub(crate) fn network_sound_since(&self) -> Option<Time> {
         let is_sound = self.network.is_reliable() && self.network.damage_rate() <= 0.0;
-        is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
+        if !is_sound {
+            return None;
+        }
+        Some(self.faults.last_change.max(self.faults.slow_until))
     }
 
     /// Returns an upper bound of all times that a clock has shown so far.
     pub(crate) fn latest_clock(&self) -> Time {
-        // The range starts at (0, 0) and only grows, so its upper end is never negative.
-        let (_, highest) = self.faults.skew_range;
-        self.now + Duration::from_micros(highest.unsigned_abs())
-    }
-}
-
-fn set_or_remove<T>(map: &mut BTreeMap<NodeId, T>, id: NodeId, value: Option<T>) {
-    if let Some(value) = value {
-        map.insert(id, value);
-    } else {
-        map.remove(&id);
+        self.now + Duration::from_micros(self.faults.highest_skew.unsigned_abs())
     }
 }
 

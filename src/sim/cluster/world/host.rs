@@ -30,7 +30,7 @@ pub(crate) struct Host {
     pub(crate) process: Option<HostProcess>,
     /// Counts the processes started here. A process ignores the events of earlier generations.
     pub(crate) generation: u64,
-    /// The last backup of its files, and the epoch of its topology then.
+    /// The last backup: the epoch of the node's topology then, and the contents of each file.
     pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
     /// True once a forced removal has abandoned this node. The operator never restarts it.
     pub(crate) is_given_up: bool,

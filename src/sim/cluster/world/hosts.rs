@@ -178,7 +178,8 @@ impl Hosts {
 
     /// Returns the process of a node, unless it has been killed or replaced since `generation`.
     pub(crate) fn same_process(&self, id: NodeId, generation: u64) -> Option<&HostProcess> {
-        self.get(id).filter(|host| host.generation == generation)?.process.as_ref()
+        let host = self.get(id)?;
+        if host.generation == generation { host.process.as_ref() } else { None }
     }
 
     /// Returns the processes of the nodes that are up.
@@ -246,8 +247,8 @@ impl Hosts {
         }
 
         // If all nodes are down, a full disk is not the reason why nothing can be written.
-        let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
-        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
+        let names: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
+        if names.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes: names }) }
     }
 
     /// Returns the size of the logs of the nodes that are up.
@@ -257,11 +258,12 @@ impl Hosts {
 
     /// Returns true if a node is up and has a backup with its present topology.
     pub fn has_current_backup(&self, label: &str) -> bool {
-        let Some(host) = self.find(label).ok().and_then(|id| self.get(id)) else {
+        let Ok(id) = self.find(label) else { return false };
+        let Some(Host { backup: Some((epoch, _)), process: Some(process), .. }) = self.get(id)
+        else {
             return false;
         };
-        let Some((epoch, _)) = &host.backup else { return false };
-        host.process.as_ref().is_some_and(|process| *epoch == process.replica().topology_epoch())
+        *epoch == process.replica().topology_epoch()
     }
 
     /// Returns true if some node has started on a corrupt disk without noticing.
@@ -319,11 +321,10 @@ impl Hosts {
 
     /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
     pub fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
-        self.topology_at(node).is_some_and(|topology| {
-            matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
-                && topology.is_replica(node, key.token())
-                && !topology.ring().owners(key.token()).contains(node)
-        })
+        let Some(topology) = self.topology_at(node) else { return false };
+        matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
+            && topology.is_replica(node, key.token())
+            && !topology.ring().owners(key.token()).contains(node)
     }
 }
 
@@ -342,8 +343,10 @@ impl Hosts {
         self.held_of(node, key).map(|(version, _)| version)
     }
 
-    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged,
-    /// so that a kill would take it.
+    /// Returns a node's entry of `key`, or `Some(None)` if it has none.
+    ///
+    /// Returns `None` if the node is down or cannot read its log, or if the entry is only staged
+    /// and would not survive a kill.
     pub fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
         if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
             return None;
@@ -363,15 +366,15 @@ impl Hosts {
         entries.max_by_key(|entry| entry.version)
     }
 
-    /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the
-    /// cache and the counters.
+    /// Calls `visit` with every entry of a node that is up, in the order of its log. It bypasses
+    /// the cache and the counters.
     pub(crate) fn each_version(
         &self,
         id: NodeId,
-        show: &mut dyn FnMut(Key, Entry),
+        visit: &mut dyn FnMut(Key, Entry),
     ) -> Result<(), StorageError> {
         let Some(store) = self.store(id) else { return Ok(()) };
-        store.each_entry(show)
+        store.each_entry(visit)
     }
 
     /// Returns the version of each key on a node that is up, including tombstones.

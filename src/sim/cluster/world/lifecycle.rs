@@ -10,6 +10,7 @@
 //! it has merged each of its ranges with enough intact replicas to overlap every write quorum. If
 //! too few are intact, it waits until all replicas are up and merges what they have.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim_core::node::{Node, NodeConfig};
@@ -30,13 +31,14 @@ use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
 impl World {
-    /// Ends the process of a node that is up. Its files stay as they are, apart from a record that
-    /// has rotted under it.
+    /// Ends the process of a node that is up. Its files stay as they are, unless it has bit rot.
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         let Some((file, offset, bit)) = self.take_rot(id) else {
-            return self.crash_process(id, crash, sink);
+            self.crash_process(id, crash, sink);
+            return;
         };
 
+        // The flipped bit reaches the file now, so even a plain kill loses synced records.
         self.begin_damage(id, sink);
         let crash = if crash == Crash::Kill { Crash::Rollback } else { crash };
         self.crash_process(id, crash, sink);
@@ -102,12 +104,12 @@ impl World {
 
         let backup = self.hosts.get(id).and_then(|host| host.backup.as_ref());
         let files = backup.map(|(_, files)| files);
-        let damaged = self.dir.corrupt(label, damage, files, self.store_options());
+        let result = self.dir.corrupt(label, damage, files, self.store_options());
         self.apply_disk_fault(id);
 
         // The files may be damaged even if a step has failed.
         sink.observe(self, Observation::Damaged { node: id, damage });
-        damaged.map_err(|error| StorageError::writing(label, &error).into())
+        result.map_err(|error| StorageError::writing(label, &error).into())
     }
 
     /// Notes that a node has restarted. Returns true if it has not detected that its disk was
@@ -233,13 +235,14 @@ impl World {
     pub(crate) fn remove_former_members(&mut self, sink: &mut impl Sink) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
-        let former = self.hosts.ids_where(|id, _| self.topology.label(id).is_none());
+        let former_members = self.hosts.ids_where(|id, _| self.topology.label(id).is_none());
 
-        let is_noted = self.dir.directory.set_has_nodes(has_nodes).is_ok();
-        // The files stay until the next opening if that opening might still ask for them.
-        let may_delete = has_nodes || is_noted;
+        // The files of the last node must stay until the directory records that it has no nodes.
+        // Otherwise the next opening would ask for them.
+        let is_recorded = self.dir.directory.set_has_nodes(has_nodes).is_ok();
+        let may_delete = has_nodes || is_recorded;
 
-        for id in former {
+        for id in former_members {
             self.clients.orphan(id, self.now, &mut self.queue);
             self.forget_faults_of(id, sink);
             self.faults.last_disruption = self.now;
@@ -262,6 +265,7 @@ impl World {
             return Ok(());
         }
 
+        // Every log is synced, even after one has failed. The first new failure is returned.
         let mut result = Ok(());
         for host in self.hosts.values() {
             let Some(process) = &host.process else { continue };
@@ -284,16 +288,22 @@ impl World {
     /// # Errors
     /// The first failure. The other logs are sealed nevertheless.
     pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
-        let stores = self.hosts.processes().map(|(_, process)| process.replica().store());
-        let healthy = stores.filter(|store| store.failure().is_none());
-        let results: Vec<_> = healthy.map(|store| self.seal(store)).collect();
-        let sealed = results.len();
+        let mut results = Vec::new();
+        for (_, process) in self.hosts.processes() {
+            let store = process.replica().store();
+            if store.failure().is_none() {
+                results.push(self.seal(store));
+            }
+        }
+
+        let count = results.len();
         for result in results {
             result?;
         }
-        Ok(sealed)
+        Ok(count)
     }
 
+    /// Syncs a log, and ends it with a clock record and a close record.
     fn seal(&self, store: &Store) -> Result<(), StorageError> {
         store.sync()?;
 
@@ -309,11 +319,14 @@ impl World {
         if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
-    /// Saves how far each log is synced. A failure is no error: older marks only miss more
-    /// rollbacks.
+    /// Saves how far each log is synced, so that the next opening can detect a log that was rolled
+    /// back. A failure is not an error: with older marks, fewer rollbacks are detected.
     pub(crate) fn save_marks(&self) {
         let directory = &self.dir.directory;
-        let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
+        // A read error costs at most the marks of the nodes that are down. If it lasts,
+        // `update_note` fails too and leaves the file alone, and the next opening reports it.
+        let saved_text = directory.read_note(Note::Marks).unwrap_or_default();
+        let mut marks = Witness::from_text(&saved_text);
 
         // A node that is down cannot tell its mark, so it keeps the saved one.
         marks.retain(|node| self.hosts.contains(node) && self.hosts.is_down(node));
@@ -333,10 +346,12 @@ impl World {
             return;
         }
 
-        let state = |host: &Host| {
-            Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?))
-        };
-        let wals = self.hosts.values().filter_map(state).collect();
+        let mut wals = BTreeMap::new();
+        for (_, label, process) in self.hosts.running() {
+            if let Some(state) = process.replica().synced_state() {
+                wals.insert(label.to_owned(), state);
+            }
+        }
         self.dir.directory.note_closed(&wals, Some(self.now));
     }
 

@@ -51,14 +51,21 @@ impl Host {
     /// Notes what a start has found in the log.
     pub(super) fn note_recovery(&mut self, log: &WalRecovery) {
         self.torn = log.torn;
-        // Damage is no work of the crash, and the start reports it.
-        self.crashed_log.take_if(|_| log.set_aside.is_some() || log.lacks_end);
-        if let Some(crashed) = &mut self.crashed_log {
+
+        // The crash is not to blame for corruption, which the start reports by itself.
+        if log.set_aside.is_some() || log.lacks_end {
+            self.crashed_log = None;
+        }
+        if let Some(crashed_log) = &mut self.crashed_log {
             // After a torn write, recovery may have appended a record of its own.
-            crashed.recovered = Some(log.torn.map_or(log.last_sequence, |torn| torn.after));
+            let last_sequence = match log.torn {
+                Some(torn) => torn.after,
+                None => log.last_sequence,
+            };
+            crashed_log.recovered = Some(last_sequence);
         }
     }
 }
 
-/// The records of one crash that can be shown: a screen.
+/// The most records that are remembered for one crash. They fit on a screen.
 const MAX_RECORDS: usize = 20;

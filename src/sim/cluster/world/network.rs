@@ -66,7 +66,9 @@ impl RandomFault {
 
     fn strikes(&mut self) -> bool {
         let strikes = self.probability > 0.0 && self.rng.unit() < self.probability;
-        self.hits += u64::from(strikes);
+        if strikes {
+            self.hits += 1;
+        }
         strikes
     }
 }
@@ -90,8 +92,8 @@ pub enum MessageFate {
     Dropped,
     /// It is lost because its link is cut.
     Cut,
-    /// It arrives after `delay`, and a duplicate after `again`.
-    InFlight { delay: Duration, again: Option<Duration> },
+    /// It arrives after `delay`. If it is duplicated, the duplicate has a delay of its own.
+    InFlight { delay: Duration, duplicate_delay: Option<Duration> },
 }
 
 impl Network {
@@ -139,17 +141,17 @@ impl Network {
             Traffic::Data | Traffic::Preload => &mut self.data_rng,
             Traffic::Control => &mut self.control_rng,
         };
-        let delay = times(self.latency.sample(rng), factor);
+        let delay = scale(self.latency.sample(rng), factor);
 
-        let again = if self.duplicate.strikes() {
+        let duplicate_delay = if self.duplicate.strikes() {
             self.count_duplicate();
             // The fault's own stream gives this delay, so the delays of later messages stay the
             // same.
-            Some(times(self.latency.sample(&mut self.duplicate.rng), factor))
+            Some(scale(self.latency.sample(&mut self.duplicate.rng), factor))
         } else {
             None
         };
-        MessageFate::InFlight { delay, again }
+        MessageFate::InFlight { delay, duplicate_delay }
     }
 
     /// Draws a client's round-trip time to `node`. Client messages are not counted, and link faults
@@ -157,7 +159,7 @@ impl Network {
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Duration {
         let there = self.latency.sample(rng);
         let back = self.latency.sample(rng);
-        times(there + back, self.slowness(node, node))
+        scale(there + back, self.slowness(node, node))
     }
 
     /// Counts a duplicate that a fault or a trap has put in flight.
@@ -166,14 +168,16 @@ impl Network {
         self.counts.in_flight += 1;
     }
 
-    /// Counts a message in flight as delivered, or as dropped.
-    pub fn arrived(&mut self, delivered: bool) {
+    /// Counts a message in flight as delivered.
+    pub fn count_delivered(&mut self) {
         self.counts.in_flight = self.counts.in_flight.saturating_sub(1);
-        if delivered {
-            self.counts.delivered += 1;
-        } else {
-            self.counts.dropped += 1;
-        }
+        self.counts.delivered += 1;
+    }
+
+    /// Counts a message in flight as dropped.
+    pub fn count_dropped(&mut self) {
+        self.counts.in_flight = self.counts.in_flight.saturating_sub(1);
+        self.counts.dropped += 1;
     }
 
     /// Returns `bytes` with one bit flipped, if the fault `corrupt` hits this message.
@@ -194,8 +198,11 @@ impl Network {
 
     /// Returns the factor of the slower of two nodes.
     fn slowness(&self, from: NodeId, to: NodeId) -> f64 {
+        if self.slow.is_empty() {
+            return 1.0;
+        }
         let factor = |node| self.slow.get(&node).copied().unwrap_or(1.0);
-        if self.slow.is_empty() { 1.0 } else { factor(from).max(factor(to)) }
+        factor(from).max(factor(to))
     }
 }
 
@@ -224,9 +231,12 @@ impl Network {
 
     /// Makes messages from and to `node` take `factor` times as long.
     pub fn set_slow(&mut self, node: NodeId, factor: f64) {
-        self.slow.insert(node, factor);
         // Without slow nodes the map is empty, and `slowness` needs no lookup.
-        self.slow.retain(|_, factor| *factor != 1.0);
+        if factor == 1.0 {
+            self.slow.remove(&node);
+        } else {
+            self.slow.insert(node, factor);
+        }
     }
 
     /// Adds a partition to the active ones, and returns it with all its sides.
@@ -345,7 +355,7 @@ pub(super) fn partition_fault(partition: &Partition, hosts: &Hosts) -> Fault {
 }
 
 /// Multiplies a time by `factor`, without rounding errors if that is 1.
-pub fn times(time: Duration, factor: f64) -> Duration {
+pub fn scale(time: Duration, factor: f64) -> Duration {
     // The cast saturates.
     if factor == 1.0 {
         time

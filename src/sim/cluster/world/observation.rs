@@ -47,8 +47,8 @@ pub enum Observation<'a> {
     Duplicated(&'a Envelope),
     /// A message does not reach its receiver.
     Lost { envelope: &'a Envelope, number: u64, cause: LossCause },
-    /// A message is about to be given to its receiver, which ignores the content unless it
-    /// `is_trusted`.
+    /// A message is about to be given to its receiver. If `is_trusted` is false, the receiver will
+    /// ignore its content.
     Receiving { envelope: &'a Envelope, number: u64, is_damaged: bool, is_trusted: bool },
     /// The node has handled that message. Its outputs have not left yet.
     Received(NodeId),

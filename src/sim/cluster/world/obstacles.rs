@@ -12,7 +12,7 @@ impl World {
     pub(crate) fn obstacles(&self) -> Obstacles {
         let missing_voters = self.missing_voters();
         let given_up = self.hosts.given_up();
-        let cut_off: BTreeSet<NodeId> =
+        let partitioned_nodes: BTreeSet<NodeId> =
             self.network.cuts().iter().flat_map(|(from, to)| [*from, *to]).collect();
 
         let nodes = self.hosts.ids().map(|&id| {
@@ -23,7 +23,7 @@ impl World {
                 is_given_up: given_up.contains(&name),
                 is_paused: self.faults.is_paused(id),
                 is_slow: self.faults.slowness(id) != 1.0,
-                is_partitioned: cut_off.contains(&id),
+                is_partitioned: partitioned_nodes.contains(&id),
                 has_disk_fault: self.faults.has_disk_fault(id),
                 has_failed_wal: self.hosts.wal_error(id).is_some(),
                 has_real_disk_failure: self.hosts.has_real_disk_failure(id),
@@ -47,8 +47,7 @@ impl World {
     /// Returns the time until a node has finished its disk I/O. A commit or a read that began on a
     /// slow node can take minutes, and ending the fault does not shorten it.
     pub(super) fn disk_busy_for(&self, id: NodeId) -> Duration {
-        self.hosts
-            .process(id)
-            .map_or(Duration::ZERO, |process| process.disk_idle_at.since(self.now))
+        let Some(process) = self.hosts.process(id) else { return Duration::ZERO };
+        process.disk_idle_at.since(self.now)
     }
 }

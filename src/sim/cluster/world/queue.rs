@@ -1,4 +1,9 @@
 //! The event queue, ordered by time and then by scheduling order.
+//!
+//! Each event lies in a slot of a vector, and a heap orders the ids of the events. A heap cannot
+//! remove an item from its middle, so cancelling an event only frees its slot. Its id stays in the
+//! heap as a *stale* id, until it reaches the top or the stale ids are the majority. Slots are
+//! reused, so an id also has a sequence number that tells whether the slot still holds its event.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -71,8 +76,8 @@ impl<E> EventQueue<E> {
         });
         let id = EventId { at, sequence: self.next_sequence, slot };
         self.next_sequence += 1;
-        if let Some(free @ None) = self.events.get_mut(slot) {
-            *free = Some((id.sequence, event));
+        if let Some(empty_slot @ None) = self.events.get_mut(slot) {
+            *empty_slot = Some((id.sequence, event));
         }
         self.order.push(Reverse(id));
         id
@@ -103,14 +108,14 @@ impl<E> EventQueue<E> {
     /// Makes the events that pass `filter` due at the time `at`, in their order. Their ids become
     /// invalid. O(events).
     pub fn move_to(&mut self, at: Time, filter: impl Fn(&E) -> bool) {
-        let passes = |id: &EventId| {
-            matches!(
-                &self.events[id.slot],
-                Some((own, event)) if *own == id.sequence && filter(event)
-            )
-        };
-        let mut ids: Vec<_> = self.order.iter().map(|Reverse(id)| *id).filter(passes).collect();
+        let mut ids = Vec::new();
+        for &Reverse(id) in &self.order {
+            if pending_event(&self.events, id).is_some_and(&filter) {
+                ids.push(id);
+            }
+        }
         ids.sort_unstable();
+
         for id in ids {
             if let Some(event) = self.take(id) {
                 self.stale += 1;
@@ -155,13 +160,8 @@ impl<E> EventQueue<E> {
     /// Removes the ids of cancelled events from the top of the heap, and from all of it once they
     /// are the majority.
     fn drop_stale(&mut self) {
-        // No slot is ever removed, so the index is in range.
-        let is_pending = |Reverse(id): &Reverse<EventId>| {
-            matches!(
-                self.events[id.slot],
-                Some((own, _)) if own == id.sequence
-            )
-        };
+        let is_pending =
+            |&Reverse(id): &Reverse<EventId>| pending_event(&self.events, id).is_some();
         while self.stale > 0 && self.order.peek().is_some_and(|id| !is_pending(id)) {
             self.order.pop();
             self.stale -= 1;
@@ -171,6 +171,13 @@ impl<E> EventQueue<E> {
             self.stale = 0;
         }
     }
+}
+
+/// Returns the event of `id`, unless it has happened or was cancelled.
+fn pending_event<E>(events: &[Option<(u64, E)>], id: EventId) -> Option<&E> {
+    // No slot is ever removed, so the index is in range.
+    let (sequence, event) = events[id.slot].as_ref()?;
+    if *sequence == id.sequence { Some(event) } else { None }
 }
 
 /// Fewer ids of cancelled events are not worth a pass over the heap.

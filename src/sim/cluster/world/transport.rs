@@ -9,7 +9,7 @@ use kvsim_core::types::{Duration, NodeId, Time};
 
 use super::event::SimEvent;
 use super::host::Host;
-use super::network::{MessageFate, Traffic, times};
+use super::network::{MessageFate, Traffic, scale};
 use super::observation::{LossCause, Observation, Sink};
 use super::trap::TrapFate;
 use super::{BOOTED_BEFORE, World};
@@ -33,24 +33,24 @@ impl World {
     /// out.
     pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
         self.release_in_new_term(id);
-        let Some(&mut Host { generation, process: Some(ref mut process), .. }) =
-            self.hosts.get_mut(id)
-        else {
-            return;
-        };
+
+        let Some(host) = self.hosts.get_mut(id) else { return };
+        let generation = host.generation;
+        let Some(process) = &mut host.process else { return };
         if let Some(durability) = process.node.begin_commit() {
             self.schedule_commit(id, generation, durability, sink);
         }
 
-        let Some(Host { process: Some(process), .. }) = self.hosts.get_mut(id) else { return };
+        let Some(process) = self.hosts.process_mut(id) else { return };
         // A timer that is due now stays: an input in the same microsecond must not postpone it.
-        if process.timer.is_none_or(|timer| timer.at() > self.now) {
-            // The node counts in monotonic time. A timer in the same microsecond could keep time
-            // from moving.
-            let wanted = process.node.wake_at() - BOOTED_BEFORE;
-            let at = wanted.max(self.now + Duration::from_micros(1));
-            self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
+        if process.timer.is_some_and(|timer| timer.at() <= self.now) {
+            return;
         }
+        // The node counts in monotonic time, and the queue in virtual time.
+        let wake_at = process.node.wake_at() - BOOTED_BEFORE;
+        // A timer in the same microsecond could keep time from moving.
+        let at = wake_at.max(self.now + Duration::from_micros(1));
+        self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
     }
 
     fn schedule_commit(
@@ -65,20 +65,20 @@ impl World {
         if self.test_options.draws_per_message {
             self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
         }
-        let usual = latency.sample(&mut self.disk_rng);
-        let ends = self.start_disk_io(id, usual);
+        let healthy_latency = latency.sample(&mut self.disk_rng);
+        let ends = self.start_disk_io(id, healthy_latency);
 
         if syncs {
-            // Simultaneous events run in scheduling order.
+            // A trap's kill is scheduled first, so it runs before the commit of the same time.
             self.spring_sync_trap(id, ends, sink);
         }
         self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
     }
 
-    /// Starts a commit or a read that takes the `usual` time on a healthy disk. Returns its end.
-    pub(super) fn start_disk_io(&mut self, id: NodeId, usual: Duration) -> Time {
+    /// Starts a commit or a read that takes `healthy_latency` on a healthy disk. Returns its end.
+    pub(super) fn start_disk_io(&mut self, id: NodeId, healthy_latency: Duration) -> Time {
         let slowness = self.faults.disk_slowness(id);
-        let ends = self.now + times(usual, slowness);
+        let ends = self.now + scale(healthy_latency, slowness);
         let Some(Host { process: Some(process), slow_until, .. }) = self.hosts.get_mut(id) else {
             return ends;
         };
@@ -152,9 +152,10 @@ impl World {
     /// Hands a message to the network. A node's message to itself bypasses the network.
     fn transmit(&mut self, mut envelope: Box<Envelope>, number: u64, sink: &mut impl Sink) {
         let Envelope { from, to, request_id, .. } = *envelope;
-        let leaves = self.now + self.departure_delay(&envelope);
+        let departure = self.now + self.departure_delay(&envelope);
         if !envelope.travels() {
-            self.queue.schedule(leaves, SimEvent::Arrive { envelope, is_damaged: false, number });
+            let arrival = SimEvent::Arrive { envelope, is_damaged: false, number };
+            self.queue.schedule(departure, arrival);
             return;
         }
 
@@ -167,53 +168,58 @@ impl World {
         // Only gossip travels as bytes, so only gossip can be corrupted.
         let mut is_damaged = false;
         if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
-            && let Some(damaged) = self.network.damage(bytes)
+            && let Some(damaged_bytes) = self.network.damage(bytes)
         {
-            *bytes = damaged.into();
+            *bytes = damaged_bytes.into();
             is_damaged = true;
         }
 
-        let traffic = match request_id {
-            RequestId::Agent => Traffic::Control,
-            RequestId::Task { operation, .. } if self.clients.preload.contains(&operation.0) => {
-                Traffic::Preload
-            }
-            _ => Traffic::Data,
-        };
-        let (delay, again) = match self.network.send(from, to, traffic) {
-            MessageFate::InFlight { delay, again } => (delay, again),
+        // The network loses the message, or draws its delay.
+        let (delay, duplicate_delay) = match self.network.send(from, to, self.traffic(request_id)) {
+            MessageFate::InFlight { delay, duplicate_delay } => (delay, duplicate_delay),
             MessageFate::Dropped => {
                 return self.report_loss(&envelope, number, LossCause::Dropped, sink);
             }
             MessageFate::Cut => return self.report_loss(&envelope, number, LossCause::Cut, sink),
         };
 
+        // A message that does not fit into a frame is lost, and so is its duplicate.
         if envelope.body.data_bytes() > self.test_options.limits.frame_bytes {
-            // The network has counted the duplicate too.
-            if again.is_some() {
-                self.network.arrived(false);
+            if duplicate_delay.is_some() {
+                self.network.count_dropped();
             }
             return self.lose_message(&envelope, number, LossCause::TooLong, sink);
         }
 
-        if let Some(delay) = again {
+        if let Some(duplicate_delay) = duplicate_delay {
             sink.observe(self, Observation::Duplicated(&envelope));
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(leaves + delay, duplicate);
+            self.queue.schedule(departure + duplicate_delay, duplicate);
         }
 
         // A trap may still delay, lose or hold the original.
-        let arrives_in = leaves.since(self.now) + delay;
-        let delay = match self.spring_trap(&envelope, arrives_in, number, sink) {
-            TrapFate::Arrives(delay) => delay,
-            TrapFate::Lost => {
-                return self.lose_message(&envelope, number, LossCause::Dropped, sink);
+        let total_delay = departure.since(self.now) + delay;
+        match self.spring_trap(&envelope, total_delay, number, sink) {
+            TrapFate::Arrives(delay) => {
+                let arrival = SimEvent::Arrive { envelope, is_damaged, number };
+                self.queue.schedule(self.now + delay, arrival);
             }
+            TrapFate::Lost => self.lose_message(&envelope, number, LossCause::Dropped, sink),
             TrapFate::Held(delay) => {
-                return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number });
+                self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number });
             }
-        };
-        self.queue.schedule(self.now + delay, SimEvent::Arrive { envelope, is_damaged, number });
+        }
+    }
+
+    /// Returns the class of the messages with this request id.
+    fn traffic(&self, request_id: RequestId) -> Traffic {
+        match request_id {
+            RequestId::Agent => Traffic::Control,
+            RequestId::Task { operation, .. } if self.clients.preload.contains(&operation.0) => {
+                Traffic::Preload
+            }
+            _ => Traffic::Data,
+        }
     }
 
     /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost
@@ -227,8 +233,13 @@ impl World {
     ) -> bool {
         let is_down = self.hosts.is_down(envelope.to);
         if envelope.travels() {
-            self.network.arrived(!is_down);
+            if is_down {
+                self.network.count_dropped();
+            } else {
+                self.network.count_delivered();
+            }
         }
+
         // A node's message to itself never leaves its memory, so it cannot reach the next run.
         if is_down || (!envelope.travels() && self.hosts.has_sender_ended(&envelope)) {
             self.report_loss(&envelope, number, LossCause::Dropped, sink);
@@ -276,7 +287,7 @@ impl World {
         cause: LossCause,
         sink: &mut impl Sink,
     ) {
-        self.network.arrived(false);
+        self.network.count_dropped();
         self.report_loss(envelope, number, cause, sink);
     }
 

@@ -63,11 +63,11 @@ pub(crate) enum TrapFate {
 
 impl fmt::Display for Trap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Trap { node, event, nth, effect } = self;
+        let Trap { node: name, event, nth, effect } = self;
         match event {
-            TrapEvent::DiskSync => write!(f, "just before sync {nth} of {node}: ")?,
+            TrapEvent::DiskSync => write!(f, "just before sync {nth} of {name}: ")?,
             TrapEvent::Message(kind) => {
-                write!(f, "at message {nth} of type '{}' from or to {node}: ", kind.name())?
+                write!(f, "at message {nth} of type '{}' from or to {name}: ", kind.name())?
             }
         }
 
@@ -84,7 +84,7 @@ impl fmt::Display for Trap {
                 let how = if *power_loss { " --power-loss" } else { "" };
                 write!(
                     f,
-                    "kill {node}{how}, and restart it after {} ms",
+                    "kill {name}{how}, and restart it after {} ms",
                     down_for.as_micros() / 1_000
                 )
             }

@@ -13,18 +13,19 @@ pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Optio
     let first_start = increments().map(|increment| increment.start).min()?;
     let other_writes =
         accesses.iter().filter(|access| access.adds.is_none() && access.writes.is_some());
-    let counts_from = other_writes.map(|write| write.end).max().unwrap_or(0);
-    if counts_from >= first_start || increments().any(|increment| increment.adds < Some(1)) {
+    let last_write_end = other_writes.map(|write| write.end).max().unwrap_or(0);
+    let only_grows = increments().all(|increment| increment.adds >= Some(1));
+    if last_write_end >= first_start || !only_grows {
         return None;
     }
 
-    let counted = accesses.iter().filter(|access| access.start > counts_from);
-    let mut steps: Vec<Step> = counted.filter_map(Step::from_access).collect();
-    let mut found = KeyFindings::default();
-    let fall = find_falls(&mut steps, &mut found);
-    let repetition = find_losses(&mut steps, last_read, &mut found);
-    found.evidence = fall.or(repetition).map(Evidence::Counter);
-    Some(found)
+    let later_accesses = accesses.iter().filter(|access| access.start > last_write_end);
+    let mut steps: Vec<Step> = later_accesses.filter_map(Step::from_access).collect();
+    let mut findings = KeyFindings::default();
+    let fall = find_falls(&mut steps, &mut findings);
+    let repetition = find_losses(&mut steps, last_read, &mut findings);
+    findings.evidence = fall.or(repetition).map(Evidence::Counter);
+    Some(findings)
 }
 
 /// A successful read or increment, with the counter's value before and after.
@@ -48,18 +49,20 @@ impl Step {
 
 /// Records stale reads. Returns the first [earlier, later] pair between which the counter
 /// decreased.
-fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]> {
+fn find_falls(steps: &mut [Step], findings: &mut KeyFindings) -> Option<[Access; 2]> {
     steps.sort_by_key(|step| step.access.end);
 
+    // A read is stale if an increment had counted further before the read began.
     let increments: Vec<_> =
         steps.iter().copied().filter(|step| step.access.adds.is_some()).collect();
     let highest_sums = running_max(increments.iter().map(|step| step.to));
     for read in steps.iter().filter(|step| step.access.adds.is_none()) {
         if let Some([newer, _]) = first_above(&increments, &highest_sums, read) {
-            found.stale.push((read.access.index, newer.index));
+            findings.stale.push((read.access.index, newer.index));
         }
     }
 
+    // Any two steps can prove a decrease, including two reads.
     let highest = running_max(steps.iter().map(|step| step.to));
     steps.iter().find_map(|step| first_above(steps, &highest, step))
 }
@@ -78,7 +81,7 @@ fn first_above(steps: &[Step], highest: &[i64], later: &Step) -> Option<[Access;
 fn find_losses(
     steps: &mut [Step],
     last_read: Option<&Access>,
-    found: &mut KeyFindings,
+    findings: &mut KeyFindings,
 ) -> Option<[Access; 2]> {
     let last_read = last_read.and_then(Step::from_access);
     // This greedy order keeps as many increments as possible, so the loss count is a lower bound.
@@ -92,7 +95,7 @@ fn find_losses(
             && other.to > step.from
         {
             repetition.get_or_insert([other.access, step.access]);
-            found.lost.push(step.access.index);
+            findings.lost.push(step.access.index);
             continue;
         }
         previous = Some(step);
@@ -102,9 +105,9 @@ fn find_losses(
             && read.access.start > step.access.end
         {
             if read.from < step.to {
-                found.lost.push(step.access.index);
+                findings.lost.push(step.access.index);
             } else {
-                found.kept.push(step.access.index);
+                findings.kept.push(step.access.index);
             }
         }
     }

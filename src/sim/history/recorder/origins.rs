@@ -53,23 +53,23 @@ impl Ownership {
 
         // Visit the keys in order, so that the initial writes always get the same clients.
         let by_key: BTreeMap<_, _> = by_key.into_iter().collect();
-        let mut changed = BTreeSet::new();
-        let mut initial = Vec::new();
+        let mut changed_keys = BTreeSet::new();
+        let mut initial_values = Vec::new();
         for (key, operations) in by_key {
             let values = self.initial_values(&operations);
             if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
-                changed.insert(key.clone());
+                changed_keys.insert(key.clone());
             } else if values.iter().any(Option::is_some) {
-                initial.extend(values.into_iter().map(|value| (key.clone(), value)));
+                initial_values.extend(values.into_iter().map(|value| (key.clone(), value)));
             }
         }
 
         // The initial writes overlap, so that any of them may win. That requires one client each.
-        let count = initial.len() as u64;
+        let count = initial_values.len() as u64;
         let first_client =
             operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
         let moment = |tick| Moment { tick, time: Time(0) };
-        let initial = (0..).zip(initial).map(|(nth, (key, value))| RecordedOp {
+        let initial_writes = (0..).zip(initial_values).map(|(nth, (key, value))| RecordedOp {
             client: first_client + nth,
             node: None,
             key,
@@ -80,19 +80,20 @@ impl Ownership {
             end: moment(1 + nth + count),
             line: 0,
         });
-        operations.retain(|operation| !changed.contains(&operation.key));
-        operations.splice(..0, initial);
-        changed.into_iter().collect()
+
+        operations.retain(|operation| !changed_keys.contains(&operation.key));
+        operations.splice(..0, initial_writes);
+        changed_keys.into_iter().collect()
     }
 
     /// Returns a key's possible initial values: those observed by any operation that could have
     /// been first.
     fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
-        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
-        let first_end = done().map(|operation| operation.end).min();
+        let successes = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
+        let first_end = successes().map(|operation| operation.end).min();
 
         let mut values = BTreeSet::new();
-        for operation in done().filter(|operation| Some(operation.start) <= first_end) {
+        for operation in successes().filter(|operation| Some(operation.start) <= first_end) {
             // An increment does not tell 0 from no value. On a store that the session has started,
             // no value is likelier.
             if matches!(self, Ownership::Host(_)) && is_increment_from_zero(operation) {
@@ -111,27 +112,36 @@ impl Ownership {
         operations: &[&RecordedOp],
         initial: &BTreeSet<Option<Value>>,
     ) -> bool {
-        let written: HashSet<Option<Value>> =
-            operations.iter().filter_map(|it| it.action.written()).collect();
+        let written_values: HashSet<Option<Value>> =
+            operations.iter().filter_map(|op| op.action.written()).collect();
         let has_unknown_sum =
-            operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
-        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
-        let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
+            operations.iter().any(|op| matches!(op.action, Action::Increment { sum: None, .. }));
+        let successes = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
+        let first_write_end =
+            successes().filter(|op| op.action.is_write()).map(|write| write.end).min();
 
-        let is_known = |operation: &RecordedOp, value: Option<Value>| match &value {
-            _ if written.contains(&value) => true,
-            Some(bytes) => {
-                initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some())
+        let is_known = |operation: &RecordedOp, value: Option<Value>| {
+            if written_values.contains(&value) {
+                return true;
             }
-            None if matches!(self, Ownership::Guest(_)) => {
-                initial.contains(&None) && first_written.is_none_or(|end| operation.start < end)
+            if let Some(bytes) = &value {
+                // An increment with an unknown sum may have written any number.
+                return initial.contains(&value)
+                    || (has_unknown_sum && parse_integer(bytes).is_some());
+            }
+
+            // The key had no value. For a guest, another program may have deleted it, unless the
+            // key began empty and no write had been acknowledged yet.
+            if matches!(self, Ownership::Guest(_)) {
+                let is_before_writes = first_write_end.is_none_or(|end| operation.start < end);
+                return initial.contains(&None) && is_before_writes;
             }
             // If the first operation was a write, a missing value is a loss for the checker to
             // report.
-            None => initial.is_empty() || initial.contains(&None),
+            initial.is_empty() || initial.contains(&None)
         };
 
-        for operation in done() {
+        for operation in successes() {
             let Some(value) = operation.action.found() else { continue };
             // An increment from 0 may also have found no value.
             let is_explained = is_known(operation, value)

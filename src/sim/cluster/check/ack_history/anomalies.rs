@@ -38,13 +38,23 @@ pub(in crate::cluster) struct AnomalyLog {
     lost_to_updates: BTreeSet<(Token, Version)>,
     stale_reads: u64,
     max_staleness: Option<Duration>,
-    /// The last write of each key for which that is not the [newest](AckHistory::newest) version.
+    /// The last write of a key, if it differs from the [newest](AckHistory::newest) version because
+    /// it is hidden or lost.
     last_writes: BTreeMap<Key, DueWrite>,
     /// The write that each read in flight should return.
     reads: BTreeMap<OperationId, DueWrite>,
-    /// The acknowledged writes that were overwritten most recently, with their value hashes. If a
-    /// key falls back to an old version, those above it are lost too.
-    overwritten: VecDeque<(Token, Version, Option<u64>)>,
+    /// The acknowledged writes that were overwritten most recently. If a key falls back to an old
+    /// version, those above it are lost too.
+    overwritten: VecDeque<OverwrittenWrite>,
+}
+
+/// An acknowledged write that a newer version has replaced.
+#[derive(Debug)]
+struct OverwrittenWrite {
+    token: Token,
+    version: Version,
+    /// The hash of the value; `None` for a delete.
+    hash: Option<u64>,
 }
 
 /// A write that a read must not miss.
@@ -222,7 +232,8 @@ impl AnomalyLog {
     }
 
     fn on_overwritten(&mut self, key: &Key, write: &AckedWrite) {
-        let write = (key.token(), write.version, write.hash());
+        let write =
+            OverwrittenWrite { token: key.token(), version: write.version, hash: write.hash() };
         push_bounded(&mut self.overwritten, write, MAX_OVERWRITTEN);
     }
 
@@ -260,15 +271,20 @@ impl AckHistory {
     ) -> Option<DueWrite> {
         let due = self.anomalies.reads.remove(&id)?;
         let write = &due.write;
-        // An update may store an old value again under a new version, but it keeps the id.
-        let version = found.map(Entry::id);
-        if version == Some(write.version) || version > Some(due.newest) {
+
+        // The read is fresh if it has found the due write or a later one. An update may store an
+        // old value again under a new version, so the id is compared.
+        let found_id = found.map(Entry::id);
+        if found_id == Some(write.version) || found_id > Some(due.newest) {
             return None;
         }
+
+        // Nor is it stale if the value is the same, if a later tombstone may have been purged, or
+        // if a clear has deleted the write.
         let now = world.latest_clock();
-        // A later tombstone may have been purged.
         let may_be_deleted = found.is_none() && self.may_be_deleted_since(key, write.version, now);
-        if due.matches(found, now) || may_be_deleted || Some(write.version) <= self.cleared_before {
+        let is_cleared = Some(write.version) <= self.cleared_before;
+        if due.matches(found, now) || may_be_deleted || is_cleared {
             return None;
         }
 
@@ -300,17 +316,22 @@ impl AckHistory {
         cause: Destruction,
         now: Time,
     ) {
+        // Collect the value hash of each overwritten version of these keys, in a single pass.
         let mut writes: BTreeMap<Token, BTreeMap<Version, Option<u64>>> =
             surviving.keys().map(|key| (key.token(), BTreeMap::new())).collect();
-        for (token, version, hash) in &self.anomalies.overwritten {
-            if let Some(hashes) = writes.get_mut(token) {
-                hashes.insert(*version, *hash);
+        for write in &self.anomalies.overwritten {
+            if let Some(hashes) = writes.get_mut(&write.token) {
+                hashes.insert(write.version, write.hash);
             }
         }
 
+        // Walk back from each key's newest write, and count the writes until one is not lost.
         for (key, &survivor) in surviving {
             let mut hashes = writes.remove(&key.token()).unwrap_or_default();
-            hashes.extend(self.newest(key).map(|write| (write.version, write.hash())));
+            if let Some(newest) = self.newest(key) {
+                hashes.insert(newest.version, newest.hash());
+            }
+
             for (&version, hash) in hashes.iter().rev() {
                 // A write is not lost if the key is left just as that write left it.
                 let is_kept = match survivor {
@@ -340,23 +361,25 @@ impl AckHistory {
         }
     }
 
-    /// Returns the conflicts that were not reported yet, and marks them as reported: all of them,
-    /// or only those of a key that a version `hides`.
+    /// Returns the conflicts that were not reported yet, and marks them as reported. Given the key
+    /// and the version that a `read` has found, it takes only the conflicts of that key whose
+    /// winner is no newer.
     pub(in crate::cluster) fn report_conflicts(
         &mut self,
-        hides: Option<(&Key, Version)>,
+        read: Option<(&Key, Version)>,
     ) -> Vec<HiddenWrite> {
-        let is_meant = |loss: &HiddenWrite| {
-            hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by)
-        };
-        let mut unreported = Vec::new();
-        for loss in &mut self.anomalies.conflicts.newest {
-            if is_meant(loss) && !loss.is_reported {
-                loss.is_reported = true;
-                unreported.push(loss.clone());
+        let mut conflicts = Vec::new();
+        for conflict in &mut self.anomalies.conflicts.newest {
+            let is_selected = match read {
+                Some((key, version)) => conflict.key == *key && conflict.winner.version <= version,
+                None => true,
+            };
+            if is_selected && !conflict.is_reported {
+                conflict.is_reported = true;
+                conflicts.push(conflict.clone());
             }
         }
-        unreported
+        conflicts
     }
 
     /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node
@@ -368,15 +391,19 @@ impl AckHistory {
         now: Time,
         holds: impl Fn(NodeId, Version) -> bool,
     ) -> WriteStart {
-        let history = self.get(key);
-        let newest = history.and_then(|history| history.acked.as_ref()).map(|newest| {
-            let has_it =
+        let mut start = WriteStart { at: now, newest: None, indeterminate: None };
+        let Some(history) = self.get(key) else { return start };
+
+        if let Some(newest) = &history.acked {
+            let is_holder =
                 |node: &NodeId| newest.confirmed().contains(*node) || holds(*node, newest.version);
-            (newest.summary(), replicas.as_slice().iter().copied().filter(has_it).collect())
-        });
-        let indeterminate =
-            history.and_then(|history| history.special.as_ref()?.indeterminate.clone());
-        WriteStart { at: now, newest, indeterminate }
+            let holders = replicas.as_slice().iter().copied().filter(is_holder).collect();
+            start.newest = Some((newest.summary(), holders));
+        }
+        if let Some(special) = &history.special {
+            start.indeterminate = special.indeterminate.clone();
+        }
+        start
     }
 
     /// Notes that a write may or may not take effect.
@@ -443,25 +470,31 @@ impl AckHistory {
         }
     }
 
+    /// Counts a conflict if `write` could not see the newest acknowledged write, and differs from
+    /// it.
     fn detect_conflict(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart) {
-        let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else {
-            return;
-        };
+        let Some(other) = self.newest(key) else { return };
+
         // The holders noted at the start count only if they held the write that is the newest now.
-        let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
-        let had_other = |node| {
-            other.confirmed().contains(node)
-                || holders.is_some_and(|(_, nodes)| nodes.contains(node))
+        let holders_at_start = match &start.newest {
+            Some((earlier, holders)) if earlier.version == other.version => holders.as_slice(),
+            _ => &[],
         };
-        let could_see_other = write.confirmed().as_slice().iter().copied().any(had_other);
-        if !could_see_other
-            && other.hash() != write.hash()
-            && !self.anomalies.was_destroyed(key, other.version)
-        {
-            let (loser, winner) =
-                if write.version < other.version { (write, other) } else { (other, write) };
-            self.anomalies.conflicts.push(key, &loser.summary(), &winner.summary());
+        let had_other =
+            |node: &NodeId| other.confirmed().contains(*node) || holders_at_start.contains(node);
+        if write.confirmed().as_slice().iter().any(had_other) {
+            return;
         }
+        if other.hash() == write.hash() || self.anomalies.was_destroyed(key, other.version) {
+            return;
+        }
+
+        let (loser, winner) = if write.version < other.version {
+            (write.summary(), other.summary())
+        } else {
+            (other.summary(), write.summary())
+        };
+        self.anomalies.conflicts.push(key, &loser, &winner);
     }
 }
 
@@ -476,18 +509,15 @@ pub(in crate::cluster) fn loss_reports<'a>(
     world: &World,
     losses: impl Iterator<Item = &'a HiddenWrite>,
 ) -> Vec<OverruledWrite> {
-    let report = |loss: &HiddenWrite| {
-        let loser = write_summary(world, &loss.loser);
-        let winner = write_summary(world, &loss.winner);
-        OverruledWrite {
+    losses
+        .map(|loss| OverruledWrite {
             key: loss.key.bytes().to_vec(),
-            loser,
-            winner,
+            loser: write_summary(world, &loss.loser),
+            winner: write_summary(world, &loss.winner),
             before: loss.before().into(),
             ahead: loss.ahead().into(),
-        }
-    };
-    losses.map(report).collect()
+        })
+        .collect()
 }
 
 pub(in crate::cluster) fn write_summary(world: &World, write: &TimedWrite) -> WriteSummary {

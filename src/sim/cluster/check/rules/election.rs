@@ -61,11 +61,11 @@ pub(crate) fn check_leaders(
 
         // A disk that cannot be read may hold a vote for the leader, so only those against it are
         // counted.
-        let against = disks.iter().filter(|(_, disk)| disk.is_against(leader, term)).count();
+        let opponents = disks.iter().filter(|(_, disk)| disk.is_against(leader, term)).count();
         let has_own_disk = disks.iter().any(|(node, _)| *node == leader);
-        if voters > 0 && against * 2 >= voters && has_own_disk {
+        if voters > 0 && opponents * 2 >= voters && has_own_disk {
             let subject = format!("leads term {term}");
-            let found = format!("{against} of {voters} voters with no record of that on disk");
+            let found = format!("{opponents} of {voters} voters with no record of that on disk");
             let violation = Violation::new(Invariant::Elect1, subject, found, "fewer than half");
             findings.push(violation.by(&[leader]));
         }
@@ -73,7 +73,8 @@ pub(crate) fn check_leaders(
     findings
 }
 
-/// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
+/// ELECT-2: checks that the memory of a node is not behind its disk, which would let it break its
+/// promises.
 pub(crate) fn check_memory(
     node: NodeId,
     memory: VoterPromises,

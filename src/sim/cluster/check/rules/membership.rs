@@ -20,10 +20,12 @@ pub struct MemberBelief {
 
 impl fmt::Display for MemberBelief {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = match (self.is_dead, self.is_up) {
-            (true, _) => "dead",
-            (false, true) => "up",
-            (false, false) => "leaving",
+        let state = if self.is_dead {
+            "dead"
+        } else if self.is_up {
+            "up"
+        } else {
+            "leaving"
         };
         write!(f, "node {} {state} at incarnation {}", self.node.0, self.incarnation)
     }
@@ -101,10 +103,18 @@ impl MembershipChecker {
 
     /// MEM-4: checks that these views are equal. Their nodes have had enough time to agree.
     pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Violation> {
-        let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
+        let Some(((first_node, first_view), others)) = views.split_first() else {
+            return Vec::new();
+        };
         self.beliefs += views.len() as u64;
-        let differing = others.iter().filter(|(_, view)| view != expected);
-        differing.map(|(other, view)| first_difference([*one, *other], expected, view)).collect()
+
+        let mut findings = Vec::new();
+        for (node, view) in others {
+            if view != first_view {
+                findings.push(first_difference([*first_node, *node], first_view, view));
+            }
+        }
+        findings
     }
 }
 

@@ -58,8 +58,8 @@ fn wrong_stage(
         }
 
         // A change continues.
-        (Some((from, coming)), Some((to, other))) => {
-            if coming != other || !same_ring {
+        (Some((from, new_members)), Some((to, next_new_members))) => {
+            if new_members != next_new_members || !same_ring {
                 let expected = "the first one to end before it";
                 return Some(violation(last, Invariant::Move5, "a second ring change", expected));
             }
@@ -75,14 +75,14 @@ fn wrong_stage(
         }
 
         // A change ends.
-        (Some((stage, coming)), None) => {
-            let is_complete = *stage == Stage::Retiring && next.members == *coming;
+        (Some((stage, new_members)), None) => {
+            let is_complete = *stage == Stage::Retiring && next.members == *new_members;
             // A change may be aborted before reads ask the new owners, and at any stage if it would
             // leave no node.
-            let may_abort = *stage < Stage::ReadBoth || coming.is_empty();
+            let may_abort = *stage < Stage::ReadBoth || new_members.is_empty();
             // An appointment also aborts it if no survivor has heard of ReadBoth, or if the new
             // ring has no survivor. Then that ring has none of the voters.
-            let has_no_voter = coming.iter().all(|member| !next.voters.contains(&member.id));
+            let has_no_voter = new_members.iter().all(|member| !next.voters.contains(&member.id));
             let appointment_aborts = is_appointment && (*stage == Stage::ReadBoth || has_no_voter);
             if is_complete || (same_ring && (may_abort || appointment_aborts)) {
                 return None;

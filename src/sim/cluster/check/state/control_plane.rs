@@ -22,30 +22,33 @@ impl StateCheck<'_> {
         let world = self.world;
         check_elections(world, report);
         self.check_views(report);
+        self.check_corrupt_gossip(report);
         check_chain(world, report);
     }
 
-    /// Checks that each node's view agrees with the true state, and that corrupt gossip was dropped
-    /// (MEM-1 to MEM-5).
+    /// MEM-1 to MEM-4: checks that each node's view agrees with the true state.
     fn check_views(&self, report: &mut CheckReport) {
         let world = self.world;
         let mut checker = MembershipChecker::default();
+
+        // Find the highest incarnation that each node can have announced.
         for (&id, host) in world.hosts.iter() {
-            let is_full = host.full_disk().is_some();
-            let logged = if is_full {
+            let incarnation = if host.full_disk().is_some() {
                 incarnation_on_disk(world, id)
             } else {
                 world.hosts.store(id).map(Store::incarnation)
             };
             // The log of a node that is down may hold any incarnation.
-            checker.on_disk(id, logged.unwrap_or(u64::MAX));
+            checker.on_disk(id, incarnation.unwrap_or(u64::MAX));
             // Other nodes may remember an incarnation from a disk that was corrupted or removed
             // since.
-            let earlier = self.checkers.had_incarnations.get(&id).copied().unwrap_or_default();
-            checker.on_disk(id, earlier);
+            if let Some(&incarnation) = self.checkers.former_incarnations.get(&id) {
+                checker.on_disk(id, incarnation);
+            }
         }
 
-        // Views must be equal only after gossip has had time to spread the last change.
+        // Check each view against the truth. The views must also be equal, once gossip has had time
+        // to spread the last change.
         let is_calm = world.has_passed(world.faults.last_disruption, belief_bound(world))
             && self.ring_change.is_none();
         let mut findings = Vec::new();
@@ -67,22 +70,27 @@ impl StateCheck<'_> {
             }
         }
         findings.extend(checker.on_calm(&calm_views));
-        // The disk of a removed node is gone, and with it the proof of its incarnation.
-        findings.retain(|found| {
-            found.invariant != Invariant::Mem3
-                || found.nodes.iter().all(|id| world.hosts.contains(*id))
-        });
-        report.add("MEM-1 to MEM-4", checker.beliefs, labelled(world, findings));
 
-        let results = world.hosts.running().map(|(id, label, process)| {
-            let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
-            let dropped = process.agent().membership().dropped();
-            if heard == dropped {
+        // The disk of a removed node is gone, and with it the proof of its incarnation.
+        findings.retain(|finding| {
+            finding.invariant != Invariant::Mem3
+                || finding.nodes.iter().all(|id| world.hosts.contains(*id))
+        });
+        report.add("MEM-1 to MEM-4", checker.beliefs, with_node_names(world, findings));
+    }
+
+    /// MEM-5: checks that each node has dropped exactly the corrupt gossip that it received.
+    fn check_corrupt_gossip(&self, report: &mut CheckReport) {
+        let results = self.world.hosts.running().map(|(id, label, process)| {
+            let notes = self.checkers.processes.get(&id);
+            let received_count = notes.map_or(0, |notes| notes.corrupt_messages);
+            let dropped_count = process.agent().membership().dropped();
+            if received_count == dropped_count {
                 return None;
             }
             let subject = format!("{label}: has received damaged gossip");
-            let found = format!("{dropped} messages dropped");
-            Some(Violation::new(Invariant::Mem5, subject, found, heard))
+            let found = format!("{dropped_count} messages dropped");
+            Some(Violation::new(Invariant::Mem5, subject, found, received_count))
         });
         report.add_each("MEM-5", results);
     }
@@ -95,46 +103,51 @@ fn check_elections(world: &World, report: &mut CheckReport) {
 
     let mut logs = 0;
     let mut disks = Vec::new();
-    let mut behind = Vec::new();
+    let mut memory_findings = Vec::new();
     for (id, agent) in world.hosts.agents() {
         let Some(disk) = world.hosts.store(id).and_then(written_promises) else { continue };
         logs += 1;
-        behind.extend(election::check_memory(id, promises_in_memory(agent), disk));
+        memory_findings.extend(election::check_memory(id, promises_in_memory(agent), disk));
         // A voter that has lost its votes unnoticed is not at fault.
-        let is_amnesiac = world.hosts.get(id).is_some_and(|host| host.has_lost_unnoticed);
-        if voters.contains(&id) && !is_amnesiac {
+        let has_lost_unnoticed = world.hosts.get(id).is_some_and(|host| host.has_lost_unnoticed);
+        if voters.contains(&id) && !has_lost_unnoticed {
             disks.push((id, disk));
         }
     }
 
     let findings = election::check_leaders(&leaders, voters.len(), &disks);
-    report.add("ELECT-1", (leaders.len() + disks.len()) as u64, labelled(world, findings));
-    report.add("ELECT-2", logs, labelled(world, behind));
+    report.add("ELECT-1", (leaders.len() + disks.len()) as u64, with_node_names(world, findings));
+    report.add("ELECT-2", logs, with_node_names(world, memory_findings));
 
-    let electing = electing(world);
-    let leaderless = election::check_elected(electing, leaders.len());
-    report.add("ELECT-3", u64::from(!electing.is_empty()), labelled(world, leaderless));
+    let electors = electing(world);
+    let finding = election::check_elected(electors, leaders.len());
+    let checked = if electors.is_empty() { 0 } else { 1 };
+    report.add("ELECT-3", checked, with_node_names(world, finding));
 }
 
 /// MOVE-4 and MOVE-5: checks that the topologies of the nodes, and the newest one, follow from each
 /// other.
 fn check_chain(world: &World, report: &mut CheckReport) {
-    // The newest topology comes last, so it replaces a node's record of the same epoch.
-    let records = world
-        .hosts
-        .agents()
-        .map(|(_, agent)| agent.adopted().record())
-        .chain([world.topology.record()]);
     let mut chain = BTreeMap::new();
-    chain.extend(records.map(|record| (record.epoch, record)));
+    for (_, agent) in world.hosts.agents() {
+        let record = agent.adopted().record();
+        chain.insert(record.epoch, record);
+    }
+    // The newest topology comes last, so it replaces a node's record of the same epoch.
+    let newest = world.topology.record();
+    chain.insert(newest.epoch, newest);
 
     // The nodes may be several epochs apart. Only steps between consecutive epochs can be checked.
-    let wrong =
-        chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
-    report.add("MOVE-4, MOVE-5", chain.len() as u64, labelled(world, wrong));
+    let mut findings = Vec::new();
+    for record in chain.values() {
+        if let Some(next) = chain.get(&record.epoch.next()) {
+            findings.extend(wrong_step(record, next));
+        }
+    }
+    report.add("MOVE-4, MOVE-5", chain.len() as u64, with_node_names(world, findings));
 }
 
-fn labelled(world: &World, findings: impl IntoIterator<Item = Violation>) -> Vec<Violation> {
+fn with_node_names(world: &World, findings: impl IntoIterator<Item = Violation>) -> Vec<Violation> {
     findings
         .into_iter()
         .map(|finding| finding.with_labels(|node| world.hosts.label(node)))

@@ -1,6 +1,11 @@
 //! Checks that keys are stored on the right nodes (MOVE), that acknowledged writes and deletes
 //! survive (KV-1, KV-7), that no node holds an unwritten value or a failed write (KV-4, KV-6), and
 //! that replicas are equal after a repair (REP-2).
+//!
+//! The check has two passes. The first reads every copy on every readable node, checks that it may
+//! exist at all, and counts it in a [`CopyCensus`]. The second compares the census with each
+//! acknowledged write. A node that is down, or whose log has failed, is assumed to hold whatever it
+//! should.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +19,7 @@ use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite, KeyHistory};
 use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version};
+use crate::cluster::check::truth::knows_deleted;
 use crate::cluster::world::World;
 
 /// The copies of every key on the readable nodes.
@@ -22,10 +28,10 @@ struct CopyCensus<'a> {
     acks: &'a AckHistory,
     /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked
     /// up when they are needed.
-    elsewhere: BTreeMap<Key, Vec<(NodeId, Version)>>,
+    other_copies: BTreeMap<Key, Vec<(NodeId, Version)>>,
     /// For each key of the ack history, the number of replicas that hold its acknowledged version
     /// or a newer one.
-    current: Vec<u8>,
+    current_copies: Vec<u8>,
     /// The number of all copies.
     total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
@@ -62,7 +68,7 @@ impl StateCheck<'_> {
         let world = self.world;
         let acks = &self.checkers.acks;
         let mut census = CopyCensus::new(world, acks);
-        let mut repaired = BTreeSet::new();
+        let mut repaired_keys = BTreeSet::new();
         let mut invalid = InvalidCopies {
             // KV-4 covers the values that reads have returned, as well as the stored ones.
             unwritten: acks.unwritten_reads.clone(),
@@ -71,20 +77,21 @@ impl StateCheck<'_> {
         };
 
         // Check each copy by itself, and count it.
-        for (id, label, process) in
-            world.hosts.running().filter(|(id, ..)| world.hosts.is_readable(*id))
-        {
+        for (id, label, process) in world.hosts.running() {
+            if !world.hosts.is_readable(id) {
+                continue;
+            }
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
-            let read = world.hosts.each_version(id, &mut |key, entry| {
+            let result = world.hosts.each_version(id, &mut |key, entry| {
                 self.check_copy(label, &key, &entry, cleared_before, &mut invalid);
                 if self.must_be_equal(&key) {
-                    repaired.insert(key.clone());
+                    repaired_keys.insert(key.clone());
                 }
                 census.add(id, key, entry.version);
             });
             report.violations.append(&mut invalid.cleared);
-            if let Err(error) = read {
+            if let Err(error) = result {
                 let subject = format!("{label}: reads its keys");
                 let found = format!("an error ({error})");
                 let violation =
@@ -96,7 +103,7 @@ impl StateCheck<'_> {
         // Where the copies must be depends on whether the ring is changing.
         next_step()?;
         if self.ring_change.is_none() {
-            census.check_stable_ring(&repaired, report);
+            census.check_stable_ring(&repaired_keys, report);
         } else {
             census.check_changing_ring(report);
         }
@@ -138,11 +145,10 @@ impl StateCheck<'_> {
     /// Returns true if a repair has reached every node, and there was no write or hint of `key`,
     /// and no start, stop or ring change since.
     fn must_be_equal(&self, key: &Key) -> bool {
-        self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_puts.for_key(key) < since
-                && self.world.faults.last_disruption <= since
-                && epoch == self.world.topology.epoch()
-        })
+        let Some((repair_start, epoch)) = self.checkers.last_full_repair else { return false };
+        self.checkers.last_puts.for_key(key) < repair_start
+            && self.world.faults.last_disruption <= repair_start
+            && epoch == self.world.topology.epoch()
     }
 }
 
@@ -150,23 +156,29 @@ impl<'a> CopyCensus<'a> {
     fn new(world: &'a World, acks: &'a AckHistory) -> CopyCensus<'a> {
         let unreadable =
             world.hosts.ids().copied().filter(|id| !world.hosts.is_readable(*id)).collect();
-        let current = vec![0; acks.keys().count()];
-        CopyCensus { world, acks, elsewhere: BTreeMap::new(), current, total: 0, unreadable }
+        CopyCensus {
+            world,
+            acks,
+            other_copies: BTreeMap::new(),
+            current_copies: vec![0; acks.keys().count()],
+            total: 0,
+            unreadable,
+        }
     }
 
     /// Counts a copy that `node` holds.
     fn add(&mut self, node: NodeId, key: Key, version: Version) {
         self.total += 1;
         if !self.world.topology.replicas(key.token()).contains(node) {
-            self.elsewhere.entry(key).or_default().push((node, version));
+            self.other_copies.entry(key).or_default().push((node, version));
         } else if let Some(position) = self.acks.position_if_current(&key, version) {
-            self.current[position] += 1;
+            self.current_copies[position] += 1;
         }
     }
 
     /// Returns the newest acknowledged write of each key.
     fn writes(&self) -> impl Iterator<Item = CountedWrite<'_>> {
-        self.acks.keys().zip(&self.current).filter_map(|((key, history), copies)| {
+        self.acks.keys().zip(&self.current_copies).filter_map(|((key, history), copies)| {
             let write = history.acked.as_ref()?;
             Some(CountedWrite { key, history, write, copies: usize::from(*copies) })
         })
@@ -174,8 +186,9 @@ impl<'a> CopyCensus<'a> {
 
     /// Returns the copies of a key: first those on its replicas.
     fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> {
-        let owned = self.readable(key).filter_map(|node| Some((node, self.version(node, key)?)));
-        owned.chain(self.elsewhere.get(key).into_iter().flatten().copied())
+        let replica_copies =
+            self.readable_replicas(key).filter_map(|node| Some((node, self.version(node, key)?)));
+        replica_copies.chain(self.other_copies.get(key).into_iter().flatten().copied())
     }
 
     fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
@@ -183,19 +196,14 @@ impl<'a> CopyCensus<'a> {
     }
 
     /// Returns the replicas of a key that can be read.
-    fn readable(&self, key: &Key) -> impl Iterator<Item = NodeId> {
-        self.world
-            .topology
-            .replicas(key.token())
-            .as_slice()
-            .iter()
-            .copied()
-            .filter(|id| !self.unreadable.contains(id))
+    fn readable_replicas(&self, key: &Key) -> impl Iterator<Item = NodeId> {
+        let replicas = self.world.topology.replicas(key.token()).as_slice();
+        replicas.iter().copied().filter(|id| !self.unreadable.contains(id))
     }
 
     /// Checks that the copies are on their replicas and nowhere else (MOVE-6), that deletes last
-    /// (KV-7), and that the replicas of the `repaired` keys are equal (REP-2).
-    fn check_stable_ring(&self, repaired: &BTreeSet<Key>, report: &mut CheckReport) {
+    /// (KV-7), and that the replicas of the `repaired_keys` are equal (REP-2).
+    fn check_stable_ring(&self, repaired_keys: &BTreeSet<Key>, report: &mut CheckReport) {
         let now = self.world.latest_clock();
         self.check_orphans(report);
 
@@ -206,7 +214,7 @@ impl<'a> CopyCensus<'a> {
         let results = deletes.map(|(key, delete)| self.check_deleted(key, delete.version));
         report.add_each("KV-7", results);
 
-        report.add_each("REP-2", repaired.iter().map(|key| self.check_equal(key)));
+        report.add_each("REP-2", repaired_keys.iter().map(|key| self.check_equal(key)));
     }
 
     /// Checks that a ring change keeps every acknowledged write readable (MOVE-1 to MOVE-3).
@@ -218,25 +226,25 @@ impl<'a> CopyCensus<'a> {
             return;
         }
 
-        let next = Ring::from_members(members, record.replicas);
-        let live = self.acks.live(self.world.latest_clock());
-        let writes = live.filter(|(key, write)| !self.acks.is_destroyed(key, write));
-        let results = writes.map(|(key, write)| self.check_move(key, write, *stage, &next));
+        let next_ring = Ring::from_members(members, record.replicas);
+        let live_writes = self.acks.live(self.world.latest_clock());
+        let writes = live_writes.filter(|(key, write)| !self.acks.is_destroyed(key, write));
+        let results = writes.map(|(key, write)| self.check_move(key, write, *stage, &next_ring));
         report.add_each("MOVE-1 to MOVE-3", results);
     }
 
     /// MOVE-6: checks that nodes hold only keys of which they are replicas.
     fn check_orphans(&self, report: &mut CheckReport) {
         let world = self.world;
-        // A node keeps what it has not handed over yet. Then it knows that, or has missed the end
-        // of a change.
+        // A node may keep keys that it has not handed over yet, if it knows that it has them or has
+        // missed the end of a ring change. They get a note instead of a violation.
         let is_behind = |replica: &Replica| {
             replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch()
         };
 
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut violations = Vec::new();
-        for (key, holders) in &self.elsewhere {
+        for (key, holders) in &self.other_copies {
             for &(id, _) in holders {
                 if world.topology.is_replica(id, key.token()) {
                     continue;
@@ -270,7 +278,7 @@ impl<'a> CopyCensus<'a> {
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
-        let due = due.saturating_sub(replicas.len() - self.readable(key).count());
+        let due = due.saturating_sub(replicas.len() - self.readable_replicas(key).count());
         // A later joiner cannot get a write that power losses destroyed.
         if copies >= due || self.acks.is_destroyed(key, write) {
             return None;
@@ -297,7 +305,7 @@ impl<'a> CopyCensus<'a> {
         let world = self.world;
         let is_stale =
             |id: &NodeId| !world.hosts.is_recovering(*id) && self.version(*id, key) < Some(deleted);
-        let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
+        let stale: Vec<NodeId> = self.readable_replicas(key).filter(is_stale).collect();
         if stale.len() < asked(Level::Quorum, world.topology.replicas(key.token())) {
             return None;
         }
@@ -322,55 +330,51 @@ impl<'a> CopyCensus<'a> {
         entry.visible(self.world.now).is_some()
     }
 
-    /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands
-    /// for it. That floor hides the old copy from every read that asks both, and refuses it in a
-    /// hand-off.
+    /// Returns true if an old copy on `node` is harmless: the node has a reason to lack the delete
+    /// `version`, and some replica has purged that delete and keeps a floor in its place. The floor
+    /// hides the old copy from every read that asks both nodes, and refuses it in a hand-off.
     fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        let has_floor = |other| {
-            let lookup = self
-                .world
-                .hosts
-                .store(other)
-                .and_then(|store| store.version(store.epoch(), key).ok());
-            lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
-        };
         // A former owner never got the delete. Its old copy reappears if corruption destroyed its
         // discard record.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
         // Nor did a new owner. It takes an old put until the first page brings the floor.
-        let has_missed = is_former_owner || self.world.hosts.is_new_owner(node, key);
-        (has_missed || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
+        let may_lack_delete = is_former_owner
+            || self.world.hosts.is_new_owner(node, key)
+            || self.acks.has_lost(node, key, version);
+        may_lack_delete
+            && self.readable_replicas(key).any(|replica| self.has_floor(replica, key, version))
+    }
+
+    /// Returns true if `node` has no entry of `key`, and a floor at or above `version`.
+    fn has_floor(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let Some(store) = self.world.hosts.store(node) else { return false };
+        let Ok(lookup) = store.version(store.epoch(), key) else { return false };
+        lookup.found.is_none() && version <= lookup.floor
     }
 
     /// REP-2: checks that the replicas of a key are equal.
     fn check_equal(&self, key: &Key) -> Option<Violation> {
-        // Each replica purges a tombstone or an expired value in its own time, once a floor covers
-        // it.
         let newest = self.copies(key).map(|(_, version)| version).max()?;
-        let is_gone = self.acks.may_be_deleted_since(key, newest, self.world.latest_clock());
-        let has_purged = |node: &NodeId| {
-            is_gone
-                && self
-                    .world
-                    .hosts
-                    .sound_replica(*node)
-                    .is_some_and(|it| it.knows_deleted(key, newest).is_some())
-        };
-        let keeping = self.readable(key).filter(|node| !has_purged(node));
-        let versions: BTreeSet<Option<Version>> =
-            keeping.map(|node| self.version(node, key)).collect();
+        let may_be_deleted = self.acks.may_be_deleted_since(key, newest, self.world.latest_clock());
+
+        let mut versions = BTreeSet::new();
+        for node in self.readable_replicas(key) {
+            // Each replica purges a tombstone or an expired value in its own time, once a floor
+            // covers it.
+            let has_purged = may_be_deleted && knows_deleted(self.world, node, key, newest);
+            if !has_purged {
+                versions.insert(self.version(node, key));
+            }
+        }
         if versions.len() <= 1 {
             return None;
         }
 
-        let copy = |node: NodeId| {
-            format!(
-                "{} on {}",
-                shown_version(self.version(node, key)),
-                self.world.hosts.label(node)
-            )
-        };
-        let copies: Vec<String> = self.readable(key).map(copy).collect();
+        let mut copies = Vec::new();
+        for node in self.readable_replicas(key) {
+            let version = shown_version(self.version(node, key));
+            copies.push(format!("{version} on {}", self.world.hosts.label(node)));
+        }
         let subject = format!("the replicas of {} after a repair", shown(key));
         let found = copies.join(" and ");
         Some(Violation::new(Invariant::Rep2, subject, found, "the same version on all"))
@@ -383,21 +387,21 @@ impl<'a> CopyCensus<'a> {
         key: &Key,
         write: &AckedWrite,
         stage: Stage,
-        next: &Ring,
+        next_ring: &Ring,
     ) -> Option<Violation> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
         let old = self.world.topology.ring().owners(key.token());
-        let new = next.owners(key.token());
+        let new = next_ring.owners(key.token());
 
         // MOVE-1: writes go to both rings during the first three epochs of a change.
         let epochs_into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
         if matches!(epochs_into_change, Some(0..3)) {
-            for (which, owners) in [("old", old), ("new", new)] {
-                if let Some((having, wanted)) = missing_confirmations(write, level, owners) {
+            for (ring, owners) in [("old", old), ("new", new)] {
+                if let Some((holders, required)) = missing_confirmations(write, level, owners) {
                     let subject = format!("version {version} of {} was acknowledged", shown(key));
-                    let found = format!("it confirmed by {having} of the {which} replicas");
-                    return Some(Violation::new(Invariant::Move1, subject, found, wanted));
+                    let found = format!("it confirmed by {holders} of the {ring} replicas");
+                    return Some(Violation::new(Invariant::Move1, subject, found, required));
                 }
             }
         }
@@ -409,25 +413,25 @@ impl<'a> CopyCensus<'a> {
             return None;
         }
 
-        // MOVE-2: the new owners must have the write before reads ask them. Of a write from within
-        // the change, they need no more copies than its level asked for.
+        // MOVE-2: a quorum of the new owners must have the write before reads ask them. For a write
+        // made during the change, the copies that its own level asked for are enough too.
         let due = if epochs_into_change.is_some() { level } else { Level::Quorum };
         if stage >= Stage::ReadBoth
             && self.missing_copies(key, version, Level::Quorum, new).is_some()
-            && let Some((having, wanted)) = self.missing_copies(key, version, due, new)
+            && let Some((holders, required)) = self.missing_copies(key, version, due, new)
         {
             let subject = format!("the new replicas of {} serve reads", shown(key));
-            let found = format!("version {version} on {having} of them");
-            return Some(Violation::new(Invariant::Move2, subject, found, wanted));
+            let found = format!("version {version} on {holders} of them");
+            return Some(Violation::new(Invariant::Move2, subject, found, required));
         }
 
         // MOVE-3: the old owners must keep the write until reads no longer ask them.
         if stage < Stage::Retiring
-            && let Some((having, wanted)) = self.missing_copies(key, version, Level::Quorum, old)
+            && let Some((holders, required)) = self.missing_copies(key, version, Level::Quorum, old)
         {
             let subject = format!("the old replicas of {} still serve reads", shown(key));
-            let found = format!("version {version} on {having} of them");
-            return Some(Violation::new(Invariant::Move3, subject, found, wanted));
+            let found = format!("version {version} on {holders} of them");
+            return Some(Violation::new(Invariant::Move3, subject, found, required));
         }
         None
     }

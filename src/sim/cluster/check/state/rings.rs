@@ -17,13 +17,15 @@ impl StateCheck<'_> {
     /// cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
         let world = self.world;
-        let cached = &mut self.checkers.checked_ring;
-        cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
-        let (_, ring) =
-            cached.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
+        let cache = &mut self.checkers.checked_ring;
+        if cache.as_ref().is_some_and(|(topology, _)| !Arc::ptr_eq(topology, &world.topology)) {
+            *cache = None;
+        }
+        let (_, ring_report) =
+            cache.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
 
-        report.checked.extend(&ring.checked);
-        report.violations.extend_from_slice(&ring.violations);
+        report.checked.extend(&ring_report.checked);
+        report.violations.extend_from_slice(&ring_report.violations);
         self.check_epochs(report);
     }
 
@@ -35,22 +37,23 @@ impl StateCheck<'_> {
         let mut results = Vec::new();
         for (_, label, process) in world.hosts.running() {
             let topology = process.replica().topology();
-            let own = topology.epoch().0;
-            if own < newest && self.ring_change.is_none() {
-                let note = format!(
-                    "{label} has not caught up yet (it is at epoch {own}, the cluster at {newest})"
-                );
-                report.notes.push(note);
+            let epoch = topology.epoch().0;
+            if epoch < newest && self.ring_change.is_none() {
+                report.notes.push(format!(
+                    "{label} has not caught up yet (it is at epoch {epoch}, the cluster at \
+                     {newest})"
+                ));
             }
+
             // Most nodes share the topology itself, which spares the comparison of all tokens.
             let is_same =
                 Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
-            let violation = if own > newest {
+            let violation = if epoch > newest {
                 let subject = format!("{label}: has adopted a topology");
                 let expected = format!("at most {newest}, the newest");
-                Some(Violation::new(Invariant::Ring7, subject, format!("epoch {own}"), expected))
-            } else if own == newest && !is_same {
-                let subject = format!("{label}: is at epoch {own}");
+                Some(Violation::new(Invariant::Ring7, subject, format!("epoch {epoch}"), expected))
+            } else if epoch == newest && !is_same {
+                let subject = format!("{label}: is at epoch {epoch}");
                 let expected = "the ring of that epoch";
                 Some(Violation::new(Invariant::Ring7, subject, "a different ring", expected))
             } else {
@@ -73,14 +76,11 @@ fn check_ring(world: &World) -> CheckReport {
     let probe_count = probes.len() as u64;
 
     let mut report = CheckReport::default();
-    report.add("RING-1", member_count, join_order(ring, members, replicas));
-    report.add(
-        "RING-2, RING-3",
-        probe_count,
-        owners(ring, &naive, &probes, members.len().min(replicas.into())),
-    );
-    report.add("RING-4", probe_count, removal(&naive, &probes, members, replicas));
-    report.add("RING-5", member_count, shares(ring, members));
+    report.add("RING-1", member_count, check_join_order(ring, members, replicas));
+    let owner_count = members.len().min(replicas.into());
+    report.add("RING-2, RING-3", probe_count, check_owners(ring, &naive, &probes, owner_count));
+    report.add("RING-4", probe_count, check_last_join(&naive, &probes, members, replicas));
+    report.add("RING-5", member_count, check_shares(ring, members));
     report.add("RING-6", probe_count, check_replica_status(world, &naive, &probes));
     report
 }
@@ -114,15 +114,16 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
 /// with their neighbours.
 fn probes(ring: &Ring) -> Vec<Token> {
     let stride = ring.tokens().count().div_ceil(MAX_PROBED_TOKENS).max(1);
-    // Owners change only at a virtual node, so an error by one shows next to it.
-    let around =
-        |(Token(token), _)| [token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token);
-    let near = ring.tokens().step_by(stride).flat_map(around);
-    [TokenRange::ALL.first, TokenRange::ALL.last].into_iter().chain(near).collect()
+    let mut probes = vec![TokenRange::ALL.first, TokenRange::ALL.last];
+    for (Token(token), _) in ring.tokens().step_by(stride) {
+        // Owners change only at a virtual node, so an off-by-one error shows next to it.
+        probes.extend([token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token));
+    }
+    probes
 }
 
 /// RING-1: checks that tokens ascend, and that the order of joining makes no difference.
-fn join_order(ring: &Ring, members: &[Member], replicas: u8) -> Vec<Violation> {
+fn check_join_order(ring: &Ring, members: &[Member], replicas: u8) -> Vec<Violation> {
     let mut violations = Vec::new();
     if !ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other) {
         let subject = "the tokens of the ring";
@@ -141,7 +142,7 @@ fn join_order(ring: &Ring, members: &[Member], replicas: u8) -> Vec<Violation> {
 
 /// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive
 /// ring, in its order.
-fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<Violation> {
+fn check_owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for &token in probes {
         let owners = ring.owners(token);
@@ -165,7 +166,7 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
 
 /// RING-4: checks that the last member to join is the only new owner of any token, and displaces at
 /// most one node.
-fn removal(
+fn check_last_join(
     naive: &NaiveRing,
     probes: &[Token],
     members: &[Member],
@@ -194,7 +195,7 @@ fn removal(
 
 /// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six
 /// standard deviations.
-fn shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
+fn check_shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
     let total: f64 = members.iter().map(|member| f64::from(member.vnodes)).sum();
     // Only the first owner of a range counts: the distribution is that of the arcs before a node's
     // own tokens.
@@ -206,10 +207,10 @@ fn shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
 
     let mut violations = Vec::new();
     for member in members.iter().filter(|member| member.vnodes >= MIN_TOKENS) {
-        let own = f64::from(member.vnodes);
+        let vnodes = f64::from(member.vnodes);
         let share = shares.get(&Some(member.id)).copied().unwrap_or(0.0);
-        let mean = own / total;
-        let deviation = (own * (total - own) / (total * total * (total + 1.0))).sqrt();
+        let mean = vnodes / total;
+        let deviation = (vnodes * (total - vnodes) / (total * total * (total + 1.0))).sqrt();
         // A single node has no deviation, so rounding errors need a margin of their own.
         if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
             let subject = format!("{}: its share of the ring", member.label);
@@ -254,14 +255,14 @@ mod tests {
         let probes = probes(&ring);
 
         assert_eq!(probes.len(), 2 + 3 * 128);
-        assert_eq!(owners(&ring, &naive, &probes, 2), []);
-        assert!(!owners(&ring, &other, &probes, 2).is_empty());
-        assert!(!owners(&ring, &naive, &probes, 3).is_empty());
-        assert_eq!(join_order(&ring, &right, 2), []);
-        assert!(!join_order(&ring, &wrong, 2).is_empty());
-        assert_eq!(removal(&naive, &probes, &right, 2), []);
-        assert!(!removal(&other, &probes, &right, 2).is_empty());
-        assert_eq!(shares(&ring, &right), []);
-        assert!(!shares(&Ring::from_members(&right[..1], 2), &right).is_empty());
+        assert_eq!(check_owners(&ring, &naive, &probes, 2), []);
+        assert!(!check_owners(&ring, &other, &probes, 2).is_empty());
+        assert!(!check_owners(&ring, &naive, &probes, 3).is_empty());
+        assert_eq!(check_join_order(&ring, &right, 2), []);
+        assert!(!check_join_order(&ring, &wrong, 2).is_empty());
+        assert_eq!(check_last_join(&naive, &probes, &right, 2), []);
+        assert!(!check_last_join(&other, &probes, &right, 2).is_empty());
+        assert_eq!(check_shares(&ring, &right), []);
+        assert!(!check_shares(&Ring::from_members(&right[..1], 2), &right).is_empty());
     }
 }

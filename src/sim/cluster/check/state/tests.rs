@@ -186,7 +186,7 @@ fn detects_inconsistent_counters() {
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that is nowhere");
 
     let mut cluster = self::cluster();
-    cluster.world.network.arrived(true);
+    cluster.world.network.count_delivered();
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that was never sent");
 
     let mut cluster = self::cluster();
@@ -369,7 +369,7 @@ fn non_member_need_not_detect_deaths() {
 #[test]
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
-    cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().damaged_heard += 1;
+    cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().corrupt_messages += 1;
     assert_eq!(found(&mut cluster), ["MEM-5"]);
 }
 
@@ -568,7 +568,7 @@ fn detects_skew_loss_without_skew() {
         );
 
         if is_skew_forgotten {
-            cluster.world.faults.skew_outlived = cluster.now();
+            cluster.world.faults.skew_effects_end = cluster.now();
         }
         for label in ["b", "c"] {
             cluster.put(b"7", b"late", &via(label)).unwrap();

@@ -10,7 +10,7 @@ use crate::cluster::world::host::Host;
 #[derive(Debug, Default)]
 pub(super) struct CacheRecorder {
     /// The last counters and size. The order of the keys cannot change without them.
-    seen: Option<CacheStats>,
+    last_stats: Option<CacheStats>,
 }
 
 impl CacheRecorder {
@@ -18,9 +18,10 @@ impl CacheRecorder {
     pub fn update(&mut self, host: &Host) -> Option<RecordedEvent> {
         let store = host.process.as_ref()?.replica().store();
         let stats = store.cache_stats();
-        if self.seen.replace(stats) == Some(stats) {
+        if self.last_stats == Some(stats) {
             return None;
         }
+        self.last_stats = Some(stats);
 
         let text = |key| AsText(ShortKey(key));
         let newest = store.newest_cached(MAX_KEYS).into_iter().map(text).collect();

@@ -36,6 +36,26 @@ pub(super) enum Place {
     Operation(u64),
 }
 
+impl HeldVersion {
+    /// Returns true if the node no longer holds this version of `key`. A node that is down is
+    /// checked after it restarts.
+    fn is_replaced(&self, world: &World, key: &Key) -> bool {
+        // Another node may take the name of one that is removed.
+        let Some(host) = world.hosts.get(self.node) else { return true };
+        if host.process.is_none() {
+            return false;
+        }
+        let Some((version, is_written)) = world.hosts.held_of(self.node, key) else {
+            return self.version.is_some();
+        };
+
+        // A log that has failed does not write what is staged, so only a restart tells which
+        // version is left.
+        let is_stuck = !is_written && world.hosts.wal_error(self.node).is_some();
+        is_stuck || self.version != Some(version)
+    }
+}
+
 impl HeldVersions {
     pub fn contains(&self, key: &Key) -> bool {
         self.by_key.contains_key(key)
@@ -48,49 +68,36 @@ impl HeldVersions {
         keys
     }
 
-    pub fn insert(&mut self, key: &Key, held: HeldVersion) {
-        self.by_key.entry(key.clone()).or_default().push(held);
+    pub fn insert(&mut self, key: &Key, event: HeldVersion) {
+        self.by_key.entry(key.clone()).or_default().push(event);
     }
 
     /// Returns the version and sequence number of a node's event for a user-typed key.
     pub fn typed(&self, node: NodeId, key: &Key) -> Option<(Option<Version>, u64)> {
-        self.by_key.get(key)?.iter().find_map(|held| match held.place {
-            Place::Typed(sequence) if held.node == node => Some((held.version, sequence)),
+        self.by_key.get(key)?.iter().find_map(|event| match event.place {
+            Place::Typed(sequence) if event.node == node => Some((event.version, sequence)),
             _ => None,
         })
     }
 
     pub fn remove_typed(&mut self, node: NodeId, key: &Key) {
-        if let Some(all) = self.by_key.get_mut(key) {
-            all.retain(|held| held.node != node || matches!(held.place, Place::Operation(_)));
+        if let Some(events) = self.by_key.get_mut(key) {
+            events.retain(|event| event.node != node || matches!(event.place, Place::Operation(_)));
         }
     }
 
-    /// Removes and returns the outdated events of `key`. A node that is down is checked after it
-    /// restarts.
+    /// Removes and returns the outdated events of `key`.
     pub fn take_replaced(&mut self, world: &World, key: &Key) -> Vec<HeldVersion> {
-        let Some(all) = self.by_key.get_mut(key) else { return Vec::new() };
-        let is_replaced = |held: &mut HeldVersion| {
-            // Another node may take the name of one that is removed.
-            let Some(host) = world.hosts.get(held.node) else { return true };
-            let found = world.hosts.held_of(held.node, key);
-            // A log that has failed does not write what is staged, so only a restart tells which
-            // version is left.
-            let is_stuck = found.is_some_and(|(_, is_written)| {
-                !is_written && world.hosts.wal_error(held.node).is_some()
-            });
-            host.process.is_some()
-                && (is_stuck || found.map(|(version, _)| version) != held.version)
-        };
-        all.extract_if(.., is_replaced).collect()
+        let Some(events) = self.by_key.get_mut(key) else { return Vec::new() };
+        events.extract_if(.., |event| event.is_replaced(world, key)).collect()
     }
 
     /// Drops unneeded events whenever the number of keys has doubled.
     pub fn prune(&mut self, is_needed: impl Fn(&Key, Place) -> bool) {
         if self.by_key.len() > 2 * self.pruned_len {
-            self.by_key.retain(|key, all| {
-                all.retain(|held| is_needed(key, held.place));
-                !all.is_empty()
+            self.by_key.retain(|key, events| {
+                events.retain(|event| is_needed(key, event.place));
+                !events.is_empty()
             });
             self.pruned_len = self.by_key.len();
         }

@@ -2,6 +2,9 @@
 //!
 //! These events are not sampled, so the page sees every value of such a key. The oldest are dropped
 //! first.
+//!
+//! Each `store` event has a cause, such as `copy` or `restart`. The cause `earlier` says that the
+//! node got the version before the event was recorded.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -12,7 +15,7 @@ use kvsim_core::types::{ByToken, Entry, Key, NodeId, Transaction, Value, escape}
 
 use super::held::{HeldVersion, Place};
 use super::tape::GroupId;
-use super::{Recorder, operation_of, text};
+use super::{Recorder, key_text, operation_of};
 use crate::api::recording::{AsText, KeyReplicas, RecordedEvent, ShortValue, TimedEvent};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
@@ -49,7 +52,7 @@ impl TypedKeys {
 pub(in crate::cluster) enum PendingWrite {
     /// A put that is newer than the node's version.
     Put { op: Option<u64>, key: Key, entry: Entry, cause: &'static str },
-    /// The keys of a page that the recording has.
+    /// A page of streamed entries, reduced to the keys that the recording has.
     Copy(Vec<(Key, Entry)>),
     /// Keys are removed, for this cause.
     Removal(&'static str),
@@ -58,7 +61,7 @@ pub(in crate::cluster) enum PendingWrite {
 impl Recorder {
     /// Follows a key from now on, and records what its replicas hold.
     pub fn follow(&mut self, world: &World, key: &Key, replicas: &[NodeId]) {
-        let TypedKeys { keys, lookup, .. } = &mut self.typed;
+        let TypedKeys { keys, lookup, .. } = &mut self.typed_keys;
         // A known key moves to the back, so the key that was typed longest ago is dropped first.
         keys.retain(|known| known != key);
         if let Some(dropped) = push_bounded(keys, key.clone(), MAX_KEYS) {
@@ -67,13 +70,13 @@ impl Recorder {
         lookup.insert(key.clone());
 
         for &node in replicas {
-            // An event that is dropped soon is recorded again.
-            let recent = self.typed.start_of_last(MAX_EVENTS / 2);
-            if let Some((Some(_), sequence)) = self.held.typed(node, key)
+            // Forget an event that will soon be dropped, so that `record_key` records it again.
+            let recent = self.typed_keys.start_of_last(MAX_EVENTS / 2);
+            if let Some((Some(_), sequence)) = self.held_versions.typed(node, key)
                 && sequence < recent
                 && world.hosts.store(node).is_some()
             {
-                self.held.remove_typed(node, key);
+                self.held_versions.remove_typed(node, key);
             }
             self.record_key(world, node, key, None, "earlier");
         }
@@ -81,26 +84,25 @@ impl Recorder {
 
     /// Follows the keys of a typed commit. If there are too many, written keys take priority.
     pub fn follow_commit(&mut self, world: &World, op: u64, transaction: &Transaction) {
-        let mut all: Vec<_> = transaction.keys().into_iter().collect();
-        all.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));
-        let omitted = all.len().saturating_sub(MAX_COMMIT_KEYS);
-        all.truncate(MAX_COMMIT_KEYS);
-        let keys = all.iter().map(|key| self.follow_on_ring(world, key)).collect();
+        let mut keys: Vec<_> = transaction.keys().into_iter().collect();
+        keys.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));
+        let omitted = keys.len().saturating_sub(MAX_COMMIT_KEYS);
+        keys.truncate(MAX_COMMIT_KEYS);
+        let placements = keys.iter().map(|key| self.follow_on_ring(world, key)).collect();
 
         // The picture of the commit needs the `store` events of its keys, from this one on.
-        let mut sequences = Vec::new();
-        for key in &all {
+        let mut first_store = self.tape.sequence;
+        for key in &keys {
             for (node, _) in world.hosts.processes() {
-                if let Some((Some(_), sequence)) = self.held.typed(node, key) {
-                    sequences.push(sequence);
+                if let Some((Some(_), sequence)) = self.held_versions.typed(node, key) {
+                    first_store = first_store.min(sequence);
                 }
             }
         }
-        let first_store = sequences.into_iter().min().unwrap_or(self.tape.sequence);
 
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit {
             op,
-            keys,
+            keys: placements,
             omitted,
             first_store,
         });
@@ -118,31 +120,29 @@ impl Recorder {
     fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.follow(world, key, replicas);
-        KeyReplicas { key: text(key), replicas: world.hosts.shared_labels(replicas) }
+        KeyReplicas { key: key_text(key), replicas: world.hosts.shared_labels(replicas) }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
-        self.typed.lookup.contains(key)
+        self.typed_keys.lookup.contains(key)
     }
 
     /// Returns true if a change of `key` must be recorded, or ends a version that is.
     fn has_key(&self, key: &Key) -> bool {
-        self.follows(key) || self.held.contains(key)
+        self.follows(key) || self.held_versions.contains(key)
     }
 
+    /// Returns the change that a message may cause, if the recording needs it.
     pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
-        let is_shown = |key| {
-            let has_operation =
-                operation_of(envelope).is_some_and(|op| self.tape.has_operation(op));
-            has_operation || self.logs.commits_left > 0 || self.has_key(key)
-        };
         Some(match request {
-            Request::Put { key, entry, .. }
-                if is_shown(key)
-                    && world.hosts.version_at(envelope.to, key) < Some(entry.version) =>
-            {
+            Request::Put { key, entry, .. } => {
                 let op = operation_of(envelope);
+                let has_operation = op.is_some_and(|op| self.tape.has_operation(op));
+                let is_shown = has_operation || self.logs.commits_left > 0 || self.has_key(key);
+                if !is_shown || world.hosts.version_at(envelope.to, key) >= Some(entry.version) {
+                    return None;
+                }
                 let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
             }
@@ -158,6 +158,7 @@ impl Recorder {
         })
     }
 
+    /// Records what a request has changed on `node`.
     pub fn after_request(&mut self, world: &World, node: NodeId, write: PendingWrite) {
         match write {
             PendingWrite::Removal(cause) => {
@@ -165,19 +166,7 @@ impl Recorder {
                 self.record_all_replaced(world);
             }
             PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
-                if world.hosts.version_at(node, &key) == Some(entry.version) {
-                    let event = || store_event(world, node, &key, Some(&entry), cause);
-                    self.tape.push(GroupId::Operation(op), world.now, event);
-                    if self.tape.has_operation(op) {
-                        let version = Some(entry.version);
-                        self.hold(&key, HeldVersion { node, version, place: Place::Operation(op) });
-                    }
-                    // That event may be dropped with its operation, so a followed key gets another
-                    // one later.
-                    if self.follows(&key) {
-                        self.typed.unrecorded.insert((node, key.clone()), entry);
-                    }
-                }
+                self.record_untyped_put(world, node, op, &key, entry, cause);
                 self.record_replaced(world, &key);
             }
             PendingWrite::Put { key, entry, cause, .. } => {
@@ -193,15 +182,44 @@ impl Recorder {
         }
     }
 
+    /// Adds a `store` event to an operation that is not typed, if `node` has stored its entry.
+    fn record_untyped_put(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        op: u64,
+        key: &Key,
+        entry: Entry,
+        cause: &'static str,
+    ) {
+        let version = Some(entry.version);
+        if world.hosts.version_at(node, key) != version {
+            return;
+        }
+
+        let event = || store_event(world, node, key, Some(&entry), cause);
+        self.tape.push(GroupId::Operation(op), world.now, event);
+        if self.tape.has_operation(op) {
+            self.hold(key, HeldVersion { node, version, place: Place::Operation(op) });
+        }
+
+        // That event may be dropped with its operation, so a followed key gets another one later.
+        if self.follows(key) {
+            self.typed_keys.unrecorded.insert((node, key.clone()), entry);
+        }
+    }
+
+    /// Records the last untyped write to each followed key on each node.
     pub fn record_untyped_writes(&mut self, world: &World) {
-        while let Some(((node, key), entry)) = self.typed.unrecorded.pop_first() {
+        while let Some(((node, key), entry)) = self.typed_keys.unrecorded.pop_first() {
             self.record_key(world, node, &key, Some(entry), "earlier");
         }
     }
 
+    /// Records the versions of all followed keys on `node`.
     pub fn record_keys(&mut self, world: &World, node: NodeId, cause: &'static str) {
-        for key in self.typed.keys.clone() {
-            let cause = if self.typed.unrecorded.contains_key(&(node, key.clone())) {
+        for key in self.typed_keys.keys.clone() {
+            let cause = if self.typed_keys.unrecorded.contains_key(&(node, key.clone())) {
                 "earlier"
             } else {
                 cause
@@ -222,47 +240,51 @@ impl Recorder {
         if !self.follows(key) {
             return;
         }
-        let held = world.hosts.version_at(node, key);
-        let recorded = self.held.typed(node, key);
-        let cause = if recorded.and_then(|(version, _)| version) != held {
-            cause
-        } else if held.is_some()
-            && recorded.is_some_and(|(_, sequence)| sequence < self.typed.complete_from())
-        {
-            // The version was recorded, but that event has been dropped since.
-            "earlier"
-        } else {
-            return;
+
+        let version = world.hosts.version_at(node, key);
+        let cause = match self.held_versions.typed(node, key) {
+            Some((recorded_version, sequence)) if recorded_version == version => {
+                // The version was recorded, but that event may have been dropped since.
+                if version.is_none() || sequence >= self.typed_keys.complete_from() {
+                    return;
+                }
+                "earlier"
+            }
+            None if version.is_none() => return,
+            _ => cause,
         };
 
         // The entry that has just arrived is preferred, since the store cannot be asked for one
         // that is only staged.
         let entry = match arrived {
-            Some(entry) if Some(entry.version) == held => Some(Some(entry)),
-            _ => world.hosts.entry_at(node, key),
+            Some(entry) if Some(entry.version) == version => Some(entry),
+            _ => {
+                let Some(stored_entry) = world.hosts.entry_at(node, key) else { return };
+                stored_entry
+            }
         };
-        let Some(entry) = entry else { return };
 
         let event =
             self.tape.timed(world.now, store_event(world, node, key, entry.as_ref(), cause));
-        self.held.remove_typed(node, key);
-        self.hold(key, HeldVersion { node, version: held, place: Place::Typed(event.sequence) });
-        push_bounded(&mut self.typed.events, event, MAX_EVENTS);
+        self.held_versions.remove_typed(node, key);
+        self.hold(key, HeldVersion { node, version, place: Place::Typed(event.sequence) });
+        push_bounded(&mut self.typed_keys.events, event, MAX_EVENTS);
     }
 
-    fn hold(&mut self, key: &Key, held: HeldVersion) {
-        let Recorder { typed, tape, .. } = self;
-        self.held.prune(|key, place| match place {
+    /// Remembers a `store` event, so that it can be ended when its version is replaced.
+    fn hold(&mut self, key: &Key, event: HeldVersion) {
+        let Recorder { typed_keys, tape, .. } = self;
+        self.held_versions.prune(|key, place| match place {
             Place::Typed(sequence) => {
-                sequence >= typed.complete_from() || typed.lookup.contains(key)
+                sequence >= typed_keys.complete_from() || typed_keys.lookup.contains(key)
             }
             Place::Operation(op) => tape.has_operation(op),
         });
-        self.held.insert(key, held);
+        self.held_versions.insert(key, event);
     }
 
     pub fn record_all_replaced(&mut self, world: &World) {
-        for key in self.held.keys() {
+        for key in self.held_versions.keys() {
             self.record_replaced(world, &key);
         }
     }
@@ -270,17 +292,17 @@ impl Recorder {
     /// Ends the `store` events of a key whose version is gone. The event of a new version must be
     /// recorded first.
     fn record_replaced(&mut self, world: &World, key: &Key) {
-        for HeldVersion { node, version, place } in self.held.take_replaced(world, key) {
+        for HeldVersion { node, version, place } in self.held_versions.take_replaced(world, key) {
             let event = || RecordedEvent::Replaced {
                 node: world.hosts.shared_label(node),
-                key: text(key),
+                key: key_text(key),
                 version: version.map(AsText),
             };
             match place {
                 Place::Operation(op) => self.tape.push(GroupId::Operation(op), world.now, event),
                 Place::Typed(_) => {
                     let event = self.tape.timed(world.now, event());
-                    push_bounded(&mut self.typed.events, event, MAX_EVENTS);
+                    push_bounded(&mut self.typed_keys.events, event, MAX_EVENTS);
                 }
             }
         }
@@ -308,7 +330,7 @@ fn store_event(
     let expires_us = entry.and_then(|entry| entry.expires);
     RecordedEvent::Store {
         node: world.hosts.shared_label(node),
-        key: text(key),
+        key: key_text(key),
         version,
         value,
         expires_us,
@@ -329,9 +351,11 @@ pub(super) fn shown_value(key: &Key, entry: &Entry) -> Option<Value> {
         return Some(state.as_bytes().into());
     }
     let Some(intent) = entry.intent() else { return entry.value.clone() };
-    let shown =
-        |value: &Option<Value>| value.as_deref().map_or("(nil)".to_owned(), escape::abbreviated);
-    Some(format!("{} → {}?", shown(&entry.value), shown(&intent.value)).as_bytes().into())
+    let show = |value: &Option<Value>| match value {
+        Some(value) => escape::abbreviated(value),
+        None => "(nil)".to_owned(),
+    };
+    Some(format!("{} → {}?", show(&entry.value), show(&intent.value)).as_bytes().into())
 }
 
 const MAX_KEYS: usize = 64;

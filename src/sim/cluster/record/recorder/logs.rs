@@ -4,7 +4,7 @@
 //! Reads bypass the node's disk wrapper, so they hit no injected faults, force no flush, and work
 //! while it is down.
 
-use kvsim_core::protocol::election::HardState;
+use kvsim_core::protocol::election::{HardState, LOST_VOTE};
 use kvsim_core::storage::record::{LostData, Record, RecordBody};
 use kvsim_core::storage::store::ObsoleteRecords;
 use kvsim_core::storage::wal::{NewRecords, WalFollower};
@@ -29,18 +29,28 @@ pub(super) struct LogRecorder {
 
 #[derive(Debug, Default)]
 struct LogTail {
-    node: Label,
+    node_name: Label,
     follower: WalFollower,
-    /// The generation of the node's process and the size of its log when it was last read; no size
-    /// while it is down.
-    seen: Option<(u64, Option<u64>)>,
+    /// The state of the node when its log was last read.
+    last_read: Option<LogState>,
     /// The last records, each with `true` if the recording has it as obsolete.
     records: Vec<(Record, bool)>,
+    /// The number of records in the whole log.
     total: usize,
     /// The number of last records that the recording has without a gap.
     recorded: usize,
+    /// The sequence number of the last synced record.
     synced: u64,
     cache: CacheRecorder,
+}
+
+/// The log is read again only when this has changed.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct LogState {
+    /// The generation of the node's process.
+    generation: u64,
+    /// The size of the log, or `None` while the node is down.
+    bytes: Option<u64>,
 }
 
 impl LogRecorder {
@@ -56,15 +66,20 @@ impl LogRecorder {
     /// Records changed WALs and caches, subject to the rate limit.
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.limit.has_changed |= is_forced;
-        let is_forced = is_forced && self.limit.forced < MAX_FORCED_BYTES;
+        let is_forced = is_forced && self.limit.forced_bytes < MAX_FORCED_BYTES;
         self.limit.run(world.now, is_forced, || {
-            let share = if is_forced { RECORDS_OF_ALL_NODES / world.hosts.len().max(1) } else { 0 };
-            let wanted = share.clamp(MIN_RECORDS, MAX_RECORDS);
+            let length = if is_forced {
+                let share = RECORDS_OF_ALL_NODES / world.hosts.len().max(1);
+                share.clamp(MIN_RECORDS, MAX_RECORDS)
+            } else {
+                MIN_RECORDS
+            };
+
             self.tails.resize_with(world.hosts.len(), LogTail::default);
             let tails = self.tails.iter_mut().zip(world.hosts.values());
             // The log comes first, because its tail begins anew with each process.
             let events = tails.flat_map(|(tail, host)| {
-                [tail.update(world, host, wanted), tail.cache.update(host)]
+                [tail.update(world, host, length), tail.cache.update(host)]
             });
             tape.keep(world.now, events.flatten())
         });
@@ -72,50 +87,50 @@ impl LogRecorder {
 }
 
 impl LogTail {
-    /// Returns the event after which the recording has the last `wanted` records, unless it has
-    /// them.
-    fn update(&mut self, world: &World, host: &Host, wanted: usize) -> Option<RecordedEvent> {
-        let size = host.process.as_ref().map(|process| process.replica().store().log_bytes());
+    /// Returns an event that gives the recording the last `length` records of the log, or `None` if
+    /// the recording is up to date.
+    fn update(&mut self, world: &World, host: &Host, length: usize) -> Option<RecordedEvent> {
+        let is_up = host.process.is_some();
+        let bytes = host.process.as_ref().map(|process| process.replica().store().log_bytes());
+        let state = LogState { generation: host.generation, bytes };
+
         // A start may cut the log, and a tail may now stand for another node. Then the log is read
         // from its beginning.
-        let is_same_process = self.seen.is_some_and(|(generation, old_size)| {
-            generation == host.generation && old_size.is_some() == size.is_some()
+        let is_same_process = self.last_read.is_some_and(|last| {
+            last.generation == host.generation && last.bytes.is_some() == is_up
         });
-        let is_first = self.node != host.label || !is_same_process;
+        let is_first = self.node_name != host.label || !is_same_process;
         if is_first {
-            *self = LogTail { node: host.label.clone(), ..LogTail::default() };
+            *self = LogTail { node_name: host.label.clone(), ..LogTail::default() };
         }
 
-        let seen = Some((host.generation, size));
-        let has_changed = self.seen != seen;
-        self.seen = seen;
-        let added = if has_changed { self.read(world, host) } else { Some(0) };
+        let added = if self.last_read == Some(state) { Some(0) } else { self.read(world, host) };
+        self.last_read = Some(state);
+
         // The files of a node that is down stay as they are, and finding their synced end takes a
         // scan.
-        let synced = if is_first || size.is_some() {
-            world.dir.synced_sequence(host, &self.follower)
-        } else {
-            self.synced
-        };
-        let has_synced = std::mem::replace(&mut self.synced, synced) != synced;
+        let old_synced = self.synced;
+        if is_first || is_up {
+            self.synced = world.dir.synced_sequence(host, &self.follower);
+        }
 
         // The event continues the recording only if the new records fit into it, and make up
-        // `wanted` with the recorded ones. Otherwise it begins anew with the last `wanted` records.
-        let wanted = wanted.min(self.records.len());
-        let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
-        match added {
-            Some(added) => self.recorded += added,
-            None => self.recorded = wanted,
-        }
-        if added == Some(0) && !has_synced {
+        // `length` with the recorded ones. Otherwise it begins anew with the last `length` records.
+        let length = length.min(self.records.len());
+        let (count, continues) = match added {
+            Some(added) if added <= length && self.recorded + added >= length => (added, true),
+            _ => (length, false),
+        };
+        self.recorded = if continues { self.recorded + count } else { count };
+
+        let has_same_records = continues && count == 0;
+        if has_same_records && self.synced == old_synced {
             return None;
         }
 
-        let first = self.records.len() - added.unwrap_or(wanted);
-        let records =
-            self.records[first..].iter().map(|(record, _)| describe(world, record)).collect();
-        let continues = added.is_some();
-        let obsolete = if added == Some(0) { Vec::new() } else { self.newly_obsolete(continues) };
+        let new_records = &self.records[self.records.len() - count..];
+        let records = new_records.iter().map(|(record, _)| describe(world, record)).collect();
+        let obsolete = if has_same_records { Vec::new() } else { self.newly_obsolete(continues) };
 
         // Only the first event after a crash or a restart describes the loss.
         let written = self.records.last().map_or(0, |(record, _)| record.sequence);
@@ -126,7 +141,7 @@ impl LogTail {
             total: self.total,
             continues,
             records,
-            synced,
+            synced: self.synced,
             obsolete,
             lost: lost.map(Box::new),
         })
@@ -143,8 +158,9 @@ impl LogTail {
         let unrecorded = self.records.len().saturating_sub(self.recorded);
         let mut numbers = Vec::new();
         let records = self.records.iter_mut().zip(obsolete.finish());
-        for ((record, is_marked), bytes) in records.skip(unrecorded) {
-            if bytes.is_some() && !(continues && *is_marked) {
+        for ((record, is_marked), obsolete_bytes) in records.skip(unrecorded) {
+            let is_reported = continues && *is_marked;
+            if obsolete_bytes.is_some() && !is_reported {
                 numbers.push(record.sequence);
                 *is_marked = true;
             }
@@ -152,7 +168,8 @@ impl LogTail {
         numbers
     }
 
-    /// Returns the number of new records; `None` if the log was read from its beginning.
+    /// Reads the new records. Returns their number, or `None` if the log was read from its
+    /// beginning.
     fn read(&mut self, world: &World, host: &Host) -> Option<usize> {
         let disk = world.dir.disk();
         let NewRecords { continues, count, last } = match &host.process {
@@ -173,7 +190,7 @@ impl LogTail {
         self.total += count;
         self.records.extend(last.into_iter().map(|record| (record, false)));
         self.records.drain(..self.records.len().saturating_sub(MAX_RECORDS));
-        continues.then_some(count)
+        if continues { Some(count) } else { None }
     }
 }
 
@@ -207,11 +224,14 @@ pub(in crate::cluster) fn describe(
 ) -> LogRecord {
     let (kind, text) = match body {
         RecordBody::Version { key, entry } => {
-            let kind = match &entry.value {
-                _ if key.is_ballot() => "prepare",
-                _ if entry.intent().is_some() => "intent",
-                Some(_) => "put",
-                None => "delete",
+            let kind = if key.is_ballot() {
+                "prepare"
+            } else if entry.intent().is_some() {
+                "intent"
+            } else if entry.value.is_some() {
+                "put"
+            } else {
+                "delete"
             };
             let value = match shown_value(key, entry) {
                 Some(value) => ShortValue::text(&value).0.to_string(),
@@ -234,18 +254,19 @@ pub(in crate::cluster) fn describe(
         RecordBody::Recovering { .. } => ("recovery", "begins".to_owned()),
         RecordBody::Boot { boot: Some(boot) } => ("boot", boot.to_string()),
         RecordBody::Boot { boot: None } => ("boot", "marker removed: no write at risk".to_owned()),
-        RecordBody::Ballot { encoded } => {
-            let (term, vote, _) = HardState::decode_positions(encoded).unwrap_or_default();
-            match vote {
-                Some(node) => {
-                    ("ballot", format!("term {term}, vote for {}", world.hosts.label(node)))
-                }
-                None => ("ballot", format!("term {term}")),
-            }
-        }
+        RecordBody::Ballot { encoded } => ("ballot", describe_ballot(world, encoded)),
         RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),
     };
     LogRecord::Control(sequence, kind, text)
+}
+
+fn describe_ballot(world: &World, encoded: &[u8]) -> String {
+    match HardState::decode_positions(encoded) {
+        Some((term, Some(node), _)) => format!("term {term}, vote for {}", world.hosts.label(node)),
+        Some((term, None, _)) => format!("term {term}"),
+        None if encoded == LOST_VOTE => "term and vote lost".to_owned(),
+        None => "unreadable".to_owned(),
+    }
 }
 
 /// The records of one event: few under load or with many nodes, more after a command.

@@ -24,10 +24,11 @@ use crate::cluster::world::clients::PendingClient;
 #[derive(Debug, Default)]
 pub(super) struct KeySampler {
     sample: KeySample,
-    /// The wrapping sum of its tokens.
+    /// The wrapping sum of the sample's tokens, from which the id of its event is made.
     sum: u64,
-    /// The virtual times at which keys of the sample expire, and a time before which none does.
+    /// The virtual times at which keys of the sample expire.
     expiries: BTreeMap<Key, Time>,
+    /// No key expires before this time.
     next_expiry: Time,
     /// The changes that are not recorded yet.
     change: SampleChange,
@@ -53,26 +54,32 @@ impl KeySampler {
 
     /// Rebuilds the sample from the stored keys. If there are many, only the candidates are listed.
     pub fn reset_from(&mut self, world: &World) {
+        // The sample takes the keys whose token ends in enough zero bits. If it needs more than
+        // `ZEROS` of them, no other key could be in it.
         const ZEROS: u32 = 4;
-        let few = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
-        let are_enough = KeySample::new(&few).zeros > ZEROS;
-        self.reset(&if are_enough { few } else { world.stored_keys().keys });
+        let candidates =
+            world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
+        if KeySample::new(&candidates).zeros > ZEROS {
+            self.reset(&candidates);
+        } else {
+            self.reset(&world.stored_keys().keys);
+        }
     }
 
+    /// Adds the keys that an operation has written, and removes those that it has deleted.
     pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
         let key = &client.request.key;
-        match (&client.request.op, status) {
-            (op, OpStatus::Ok) if OperationKind::from_op(op) == OperationKind::Delete => {
-                self.remove(key)
-            }
-            (
-                op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
-                OpStatus::Ok | OpStatus::Indeterminate,
-            ) if OperationKind::from_op(op) == OperationKind::Put => {
+        let kind = OperationKind::from_op(&client.request.op);
+        match &client.request.op {
+            _ if kind == OperationKind::Delete && status == OpStatus::Ok => self.remove(key),
+            ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }
+                if kind == OperationKind::Put && status != OpStatus::Failed =>
+            {
+                // The expiry is on the coordinator's clock, which may differ from virtual time.
                 let ttl = expires.map(|expires| expires.since(world.now_at(client.coordinator)));
                 self.insert(key, ttl.map(|ttl| world.now + ttl));
             }
-            (ClientOp::Transaction(transaction), OpStatus::Ok) => {
+            ClientOp::Transaction(transaction) if status == OpStatus::Ok => {
                 for (key, write) in &transaction.writes {
                     match write.value {
                         Some(_) => self.insert(key, write.expires(world.now)),
@@ -123,7 +130,8 @@ impl KeySampler {
                     None => known = known.max(Some((version, true))),
                 }
             }
-            if known.is_none_or(|(_, has_value)| !has_value) {
+            let has_value = matches!(known, Some((_, true)));
+            if !has_value {
                 self.remove(&key);
             }
         }
@@ -170,6 +178,7 @@ impl KeySampler {
         let zeros = self.sample.zeros;
         let is_new = self.sample.offer(key);
         if self.sample.zeros != zeros {
+            // The sample was full, and has been thinned out.
             self.note_all();
         } else if is_new {
             self.sum = self.sum.wrapping_add(key.token().0);
@@ -181,7 +190,9 @@ impl KeySampler {
                 self.expiries.insert(key.clone(), expiry);
                 self.next_expiry = self.next_expiry.min(expiry);
             }
-            _ => _ = self.expiries.remove(key),
+            _ => {
+                self.expiries.remove(key);
+            }
         }
     }
 
@@ -192,11 +203,13 @@ impl KeySampler {
         }
     }
 
+    /// Adds a key to the changes that are not recorded yet.
     fn note(&mut self, key: &Key, is_present: bool) {
         self.change.keys.insert(key.clone(), is_present);
         self.limit.has_changed = true;
     }
 
+    /// Replaces those changes with the whole sample.
     fn note_all(&mut self) {
         let keys = &self.sample.keys;
         self.sum = keys.iter().fold(0, |sum, key| sum.wrapping_add(key.token().0));

@@ -40,6 +40,7 @@ impl<T: Copy + AddAssign> TimeSeries<T> {
         });
     }
 
+    /// Returns the time at which a span begins.
     pub fn start(&self, span: u64) -> Time {
         Time((span << self.bits).saturating_mul(1_000))
     }

@@ -12,6 +12,8 @@ use crate::api::recording::{
 };
 use crate::cluster::world::World;
 
+/// The state as it was recorded last. A node's *figures* are its metrics, and its *view* is what it
+/// believes about the members and the leader.
 #[derive(Debug, Default)]
 pub(super) struct StateRecorder {
     ring: Option<RecordedEvent>,
@@ -24,8 +26,8 @@ pub(super) struct StateRecorder {
     pub views_limit: RateLimit,
 }
 
-/// The lengths of the queues change with every request, so they are sampled. The samples get rarer
-/// as they get more.
+/// The lengths of the queues change with every request, so they are sampled. The interval doubles
+/// after every [`SAMPLES_PER_DOUBLING`] samples.
 #[derive(Debug, Default)]
 struct QueueSamples {
     last: Option<RecordedEvent>,
@@ -37,11 +39,12 @@ struct QueueSamples {
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
     pub has_changed: bool,
+    /// The earliest time of the next recording.
     next: Time,
     /// The time at which the bucket is full again.
     full_at: Time,
     /// The bytes recorded at the end of commands, which bypass the token bucket.
-    pub forced: u64,
+    pub forced_bytes: u64,
 }
 
 impl RateLimit {
@@ -62,12 +65,12 @@ impl RateLimit {
 
     #[cold]
     fn record(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
-        if is_forced && self.forced < MAX_FORCED_BYTES {
-            self.forced += record() as u64;
+        if is_forced && self.forced_bytes < MAX_FORCED_BYTES {
+            self.forced_bytes += record() as u64;
             self.has_changed = false;
         } else if now >= self.next {
-            self.full_at =
-                self.full_at.max(now) + Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
+            let cost = Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
+            self.full_at = self.full_at.max(now) + cost;
             // The bucket has room again as soon as it is less than one burst from being full.
             let has_room_at = self.full_at - Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE);
             self.next = has_room_at.max(now + MIN_INTERVAL);
@@ -88,12 +91,14 @@ impl StateRecorder {
 
         self.nodes.retain(|id, _| world.hosts.contains(*id));
         for (id, host) in world.hosts.iter() {
-            let faults = world.faults.of_node(*id, &world.hosts).iter().map(Fault::short).collect();
+            let faults =
+                world.faults.active_on(*id, &world.hosts).iter().map(Fault::short).collect();
             let node =
                 RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
+        // Mark the faults that have ended or begun on the timeline.
         let ended = old
             .iter()
             .filter(|fault| !new.contains(fault))
@@ -110,10 +115,10 @@ impl StateRecorder {
 
     /// Records changed metrics, subject to the rate limit.
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
-        let label = |id| world.hosts.shared_label(id);
+        let name_of = |id| world.hosts.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
             let changed = world.hosts.running().filter_map(|(id, _, process)| {
-                let event = figures_event(&process.node, label);
+                let event = figures_event(&process.node, name_of);
                 if_new(self.figures.insert(id, event.clone()), event)
             });
             tape.keep(world.now, changed)
@@ -126,10 +131,8 @@ impl StateRecorder {
         // Without its last figures the next ones are recorded, even if they are the same.
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;
-            tape.keep(
-                world.now,
-                [RecordedEvent::Uncounted { node: world.hosts.shared_label(node) }],
-            );
+            let event = RecordedEvent::Uncounted { node: world.hosts.shared_label(node) };
+            tape.keep(world.now, [event]);
         }
     }
 
@@ -137,9 +140,11 @@ impl StateRecorder {
     #[cold]
     fn record_queues(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let samples = &mut self.queues;
-        if world.now < samples.next && !(is_forced && samples.count < MAX_FORCED_SAMPLES) {
+        let may_force = is_forced && samples.count < MAX_FORCED_SAMPLES;
+        if world.now < samples.next && !may_force {
             return;
         }
+
         let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
         samples.next = world.now + Duration::from_micros(MIN_INTERVAL.as_micros() << doublings);
 
@@ -165,23 +170,25 @@ impl StateRecorder {
         if self.has_queues(world) {
             self.record_queues(world, tape, is_forced);
         }
+        self.record_views(world, tape, is_forced);
+    }
 
-        let label = |id| world.hosts.shared_label(id);
+    fn record_views(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        let name_of = |id| world.hosts.shared_label(id);
         self.views_limit.run(world.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
             // Nodes with equal views share one event.
             let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
             for (id, name, process) in world.hosts.running() {
-                let view = view_of(&process.node, world.monotonic(), label);
+                let view = view_of(&process.node, world.monotonic(), name_of);
                 if old.get(name) != Some(&view) {
-                    changed.entry(view.clone()).or_default().push(label(id));
+                    changed.entry(view.clone()).or_default().push(name_of(id));
                 }
-                self.views.insert(label(id), view);
+                self.views.insert(name_of(id), view);
             }
-            tape.keep(
-                world.now,
-                changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }),
-            )
+            let events =
+                changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view });
+            tape.keep(world.now, events)
         });
     }
 }
@@ -205,7 +212,7 @@ impl Recorder {
 
 /// Returns `event` unless it equals the one recorded `last`.
 fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedEvent> {
-    (last.as_ref() != Some(&event)).then_some(event)
+    if last.as_ref() == Some(&event) { None } else { Some(event) }
 }
 
 /// 40 KB in ten minutes, after the burst.

@@ -29,17 +29,31 @@ pub(super) struct Tape {
     /// Every message is looked up here, and most are not found.
     groups: HashMap<GroupId, EventGroup, ByToken<0>>,
     samples: BTreeMap<Sample, SampleState>,
-    /// The operations that ended last, and those that were typed last.
+    /// The operations that ended last.
     recent: VecDeque<u64>,
+    /// The operations that were typed last, in ascending order.
     typed: VecDeque<u64>,
     activity: TimeSeries<Activity>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum GroupId {
+    /// The sending and the arrival of a message that belongs to no operation.
     Message(u32),
+    /// One event, by its sequence number.
     Single(u64),
+    /// All events of a client operation.
     Operation(u64),
+}
+
+impl GroupId {
+    /// Returns the group of message `id`, which may belong to an operation.
+    pub fn for_message(id: u32, op: Option<u64>) -> GroupId {
+        match op {
+            Some(op) => GroupId::Operation(op),
+            None => GroupId::Message(id),
+        }
+    }
 }
 
 impl Hash for GroupId {
@@ -84,25 +98,27 @@ pub(super) enum Sample {
 }
 
 impl Sample {
+    /// Returns true for the samples of anomalies, failures and explained operations.
     fn is_marked(self) -> bool {
         self > Sample::Operations
     }
 
-    /// Returns the size above which it shrinks. `is_tight` says that the budget is used up.
-    fn max_bytes(self, is_tight: bool) -> usize {
-        match (self, is_tight) {
-            (Sample::Gossip | Sample::Background, true) => 5_000,
-            (_, true) => 15_000,
-            (Sample::Gossip | Sample::Background | Sample::TypedKeys, false) => 55_000,
-            (Sample::Operations, false) => 130_000,
-            (
-                Sample::Failed
-                | Sample::Stale
-                | Sample::Conflict
-                | Sample::Lost
-                | Sample::Explained,
-                false,
-            ) => usize::MAX,
+    /// Returns the size above which the sample shrinks.
+    fn max_bytes(self, is_over_budget: bool) -> usize {
+        if is_over_budget {
+            return match self {
+                Sample::Gossip | Sample::Background => 5_000,
+                _ => 15_000,
+            };
+        }
+        match self {
+            Sample::Gossip | Sample::Background | Sample::TypedKeys => 55_000,
+            Sample::Operations => 130_000,
+            Sample::Failed
+            | Sample::Stale
+            | Sample::Conflict
+            | Sample::Lost
+            | Sample::Explained => usize::MAX,
         }
     }
 }
@@ -124,8 +140,9 @@ impl EventGroup {
 impl Tape {
     /// Assigns an event its position in the global order.
     pub fn timed(&mut self, at: Time, event: RecordedEvent) -> TimedEvent {
+        let sequence = self.sequence;
         self.sequence += 1;
-        TimedEvent { virtual_us: at, sequence: self.sequence - 1, event }
+        TimedEvent { virtual_us: at, sequence, event }
     }
 
     /// Adds events that are never dropped. Returns their size in bytes.
@@ -183,7 +200,7 @@ impl Tape {
             xxh3_64(&state.offered.to_le_bytes()) as u32
         };
         state.offered += 1;
-        (rank >= state.min_rank).then_some(rank)
+        if rank >= state.min_rank { Some(rank) } else { None }
     }
 
     /// Offers a group to a sample. If the sample accepts, the group is created as needed.
@@ -193,7 +210,7 @@ impl Tape {
         }
     }
 
-    /// Puts a group into a sample.
+    /// Puts a group into a sample, unless it is in a later one, or has a higher rank in this one.
     pub fn place(&mut self, id: GroupId, sample: Sample, rank: u32) {
         let group = self.groups.entry(id).or_default();
         if group.sample >= Some((sample, rank)) {
@@ -217,23 +234,23 @@ impl Tape {
         loop {
             let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
-            let is_tight = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
+            let is_over_budget = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
 
-            let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
-            let full =
-                shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
             // Plain samples shrink before marked ones, and the largest first.
-            let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
-            let Some((sample, state)) = full else { return };
+            let oversized = self.samples.iter_mut().filter(|(sample, state)| {
+                state.min_rank < u32::MAX && state.bytes > sample.max_bytes(is_over_budget)
+            });
+            let victim = oversized.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
+            let Some((sample, state)) = victim else { return };
 
-            // Small steps use the budget well. Large ones spare a live page, which is sent the
-            // events again after each.
-            let steps = if sample.is_marked() { 8 } else { 2 };
-            state.min_rank += (u32::MAX - state.min_rank).div_ceil(steps);
+            // Drop an eighth or a half of the sample. Small steps use the budget well. Large ones
+            // spare a live page, which is sent the events again after each.
+            let divisor = if sample.is_marked() { 8 } else { 2 };
+            state.min_rank += (u32::MAX - state.min_rank).div_ceil(divisor);
 
             self.groups.retain(|_, group| {
-                if let Some((own, rank)) = group.sample
-                    && own == *sample
+                if let Some((group_sample, rank)) = group.sample
+                    && group_sample == *sample
                     && rank < state.min_rank
                 {
                     group.sample = None;
@@ -246,7 +263,7 @@ impl Tape {
 
     pub fn explain_operation(&mut self, op: u64) {
         self.offer(GroupId::Operation(op), Sample::Explained);
-        self.change(op, |group| group.is_explained = true);
+        self.update_group(op, |group| group.is_explained = true);
     }
 
     /// Returns the number of stale, failed, lost and explained operations that are not shown with
@@ -284,18 +301,19 @@ impl Tape {
         self.groups.insert(GroupId::Operation(op), group);
         self.offer(GroupId::Operation(op), Sample::Operations);
         if is_typed && let Some(oldest) = push_bounded(&mut self.typed, op, MAX_TYPED_OPERATIONS) {
-            self.change(oldest, |group| group.is_typed = false);
+            self.update_group(oldest, |group| group.is_typed = false);
         }
     }
 
     pub fn end_operation(&mut self, op: u64, written: Option<Version>) {
-        self.change(op, |group| group.version = written);
+        self.update_group(op, |group| group.version = written);
         if let Some(oldest) = push_bounded(&mut self.recent, op, RECENT_OPERATIONS) {
-            self.change(oldest, |group| group.is_recent = false);
+            self.update_group(oldest, |group| group.is_recent = false);
         }
     }
 
-    fn change(&mut self, op: u64, change: impl FnOnce(&mut EventGroup)) {
+    /// Changes the group of `op`, and drops it if it is no longer needed.
+    fn update_group(&mut self, op: u64, change: impl FnOnce(&mut EventGroup)) {
         let Some(group) = self.groups.get_mut(&GroupId::Operation(op)) else { return };
         change(group);
         if !group.is_shown() && !group.is_recent {
@@ -331,6 +349,8 @@ impl Tape {
     pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
         let grouped =
             self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
+
+        // The counts of a span come at its end, after all other events of that moment.
         let counts = self.activity.spans.iter().map(move |&(span, counts)| {
             let start = self.activity.start(span).min(now).0;
             let end = self.activity.start(span + 1).min(now).0;
@@ -344,7 +364,10 @@ impl Tape {
 /// Returns the size of an event in a file, with its time and a separator.
 fn json_len(event: &RecordedEvent) -> usize {
     let mut counter = ByteCounter(r#""virtual_us":600000000,,"#.len());
-    serde_json::to_writer(&mut counter, event).map_or(0, |()| counter.0)
+    match serde_json::to_writer(&mut counter, event) {
+        Ok(()) => counter.0,
+        Err(_) => 0,
+    }
 }
 
 /// Counts the bytes that are written to it, and keeps none.

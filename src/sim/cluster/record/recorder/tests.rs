@@ -225,5 +225,24 @@ fn commit_is_left_out_with_the_values_of_its_keys() {
         assert!(events.iter().rposition(is_commit) > events.iter().rposition(is_start), "{count}");
     }
 
-    assert!(session.cluster.observers.recorder.unwrap().typed.complete_from() > 0);
+    assert!(session.cluster.observers.recorder.unwrap().typed_keys.complete_from() > 0);
+}
+
+#[test]
+fn undecodable_ballot_shows_no_term() {
+    use kvsim_core::protocol::election::LOST_VOTE;
+    use kvsim_core::storage::record::{Record, RecordBody};
+    use kvsim_core::types::Epoch;
+
+    use crate::api::LogRecord;
+
+    let (cluster, _) = Cluster::open(ClusterConfig::default(), Backing::Memory).unwrap();
+    for (encoded, text) in [(LOST_VOTE, "term and vote lost"), (&[0xff], "unreadable")] {
+        let body = RecordBody::Ballot { encoded: encoded.to_vec() };
+        let record = Record { sequence: 1, synced: 0, epoch: Epoch(0), body };
+
+        let description = logs::describe(&cluster.world, &record);
+
+        assert_eq!(description, LogRecord::Control(1, "ballot", text.to_owned()));
+    }
 }

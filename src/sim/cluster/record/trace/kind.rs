@@ -1,5 +1,5 @@
-//! The kinds of events in the trace. Their names are hashed, so renaming one changes the hash of
-//! every seed.
+//! The kinds of events in the trace. Their positions are hashed, so reordering them changes the
+//! hash of every seed.
 
 use kvsim_core::types::named_enum;
 
@@ -93,10 +93,18 @@ impl EventKind {
     pub(super) fn is_routine(self) -> bool {
         matches!(
             self,
-            Self::Start | Self::Phase | Self::Answer | Self::Replan | Self::Commit | Self::Upkeep
-        ) || matches!(
-            self,
-            Self::Send | Self::Deliver | Self::Local | Self::Drop | Self::Cut | Self::Duplicate
+            Self::Start
+                | Self::Phase
+                | Self::Answer
+                | Self::Replan
+                | Self::Commit
+                | Self::Upkeep
+                | Self::Send
+                | Self::Deliver
+                | Self::Local
+                | Self::Drop
+                | Self::Cut
+                | Self::Duplicate
         )
     }
 }

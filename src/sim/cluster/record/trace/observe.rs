@@ -70,7 +70,8 @@ impl Sink for Trace {
 }
 
 impl Trace {
-    /// Hashes a message, and keeps it among the latest events.
+    /// Hashes a message, and keeps it among the latest events. The event happens at `node`, and
+    /// `peer` is the node at the other end.
     fn record_message(
         &mut self,
         now: Time,
@@ -112,6 +113,7 @@ impl Trace {
     }
 }
 
+/// Returns the event for an observation that is not about a message, if it has one.
 #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
     let now = world.now;
@@ -120,9 +122,13 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
 
     Some(match observation {
         Observation::Committed { node, result } => {
-            let success =
-                if result.durability == Durability::Synced { "synced" } else { "written" };
-            let what = if result.failure.is_some() { "failed" } else { success };
+            let what = if result.failure.is_some() {
+                "failed"
+            } else if result.durability == Durability::Synced {
+                "synced"
+            } else {
+                "written"
+            };
             TraceEvent {
                 what: Words(what),
                 number: result.replies as u64,

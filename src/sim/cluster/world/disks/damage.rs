@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kvsim_core::protocol::election::HardState;
+use kvsim_core::protocol::election::{HardState, TopologyOrder};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::WalSummary;
 use kvsim_core::storage::disk::{Disk, DiskFile, MemoryDisk};
@@ -25,9 +25,11 @@ impl ClusterDir {
         // The new boot id comes first: a node that has lost data without knowing it would answer
         // reads.
         self.count_power_loss(label)?;
-        let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
-        let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
+        let unsynced_bytes = disk
+            .power_loss_torn(&mut || self.crash_rng.next_u64())
+            .map_err(|error| StorageError::writing(label, &error))?;
 
+        // An in-memory disk can also undo directory changes, each with a chance of one half.
         let shared: &dyn Any = &*self.directory.disk;
         if let Some(lost) = &mut self.lost_names
             && let Some(memory) = shared.downcast_ref::<MemoryDisk>()
@@ -65,20 +67,22 @@ impl ClusterDir {
         }
     }
 
-    /// Flips a random bit in a node's log, but none that would take an accepted topology unnoticed.
+    /// Flips a random bit in a node's log. It avoids a bit that would destroy an accepted topology
+    /// without recovery noticing.
     ///
     /// Damage to the records of the last sync looks like a torn tail, and is outside the fault
     /// contract. The checkers allow for a write or a vote that is lost in this way. But if an epoch
     /// gets two topologies, no invariant holds.
     fn rot(&mut self, disk: &dyn Disk, label: &str, options: StoreOptions) -> std::io::Result<()> {
         let segments: Vec<String> =
-            disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
-        let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
-        let before =
-            self.after_power_loss(label, options.clone()).and_then(|(_, state)| accepted(state));
+            disk.list(label)?.into_iter().filter(|file| file.ends_with(".wal")).collect();
+        let accepted_before = self
+            .after_power_loss(label, options.clone())
+            .and_then(|(_, state)| accepted_topology(&state));
 
         // This terminates, because a corrupt segment header is always detected.
         loop {
+            // Flip a random bit of a random segment.
             let index = self.crash_rng.below(segments.len().max(1) as u64) as usize;
             let Some(segment) = segments.get(index) else {
                 return Ok(());
@@ -92,10 +96,13 @@ impl ClusterDir {
             let bit = self.crash_rng.below(8);
             flip_bit(&*file, offset, bit)?;
 
+            // Keep the flip if the node would refuse to start, would notice the corruption, or
+            // would still find its accepted topology.
             let Some((_, state)) = self.after_power_loss(label, options.clone()) else {
                 return Ok(());
             };
-            if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
+            let is_noticed = state.wal.set_aside.is_some() || state.wal.lacks_end;
+            if is_noticed || accepted_topology(&state) == accepted_before {
                 return Ok(());
             }
 
@@ -134,9 +141,8 @@ impl ClusterDir {
     /// Returns true if every later start of a node would notice that this bit of a synced record is
     /// flipped.
     fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
-        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else {
-            return false;
-        };
+        let Some(disk) = self.disks.get(label) else { return false };
+        let Ok(image) = disk.durable_image(label) else { return false };
         if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
             return false;
         }
@@ -149,6 +155,12 @@ impl ClusterDir {
     }
 }
 
+/// Returns the term and the epoch of the topology that a recovered node has accepted.
+fn accepted_topology(state: &RecoveredState) -> Option<TopologyOrder> {
+    let (_term, _vote, accepted) = HardState::decode_positions(state.ballot.as_deref()?)?;
+    accepted
+}
+
 /// Replaces the directory of a node with its backup, or with an empty one.
 fn restore(
     disk: &dyn Disk,
@@ -159,8 +171,8 @@ fn restore(
     disk.create_dir(label)?;
     disk.sync_dir("")?;
 
-    for (name, bytes) in backup.into_iter().flatten() {
-        let file = disk.create(name)?;
+    for (path, bytes) in backup.into_iter().flatten() {
+        let file = disk.create(path)?;
         file.append(bytes)?;
         file.sync()?;
     }

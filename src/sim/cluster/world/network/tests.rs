@@ -20,8 +20,8 @@ fn every_message_is_accounted_for() {
     let delays: Vec<Duration> = (0..3).map(|_| delay(network.send(A, B, Traffic::Data))).collect();
     assert!(delays.iter().all(|delay| *delay >= Duration::from_micros(300)));
 
-    network.arrived(true);
-    network.arrived(false);
+    network.count_delivered();
+    network.count_dropped();
 
     let counts = network.counts();
     assert_eq!(
@@ -41,7 +41,8 @@ fn cuts_are_directional() {
     let mut network = network();
     network.cuts = [(A, B)].into();
     assert_eq!(network.send(A, B, Traffic::Data), MessageFate::Cut);
-    assert!(matches!(network.send(B, A, Traffic::Data), MessageFate::InFlight { again: None, .. }));
+    let fate = network.send(B, A, Traffic::Data);
+    assert!(matches!(fate, MessageFate::InFlight { duplicate_delay: None, .. }));
 
     network.cuts = BTreeSet::new();
     assert!(matches!(network.send(A, B, Traffic::Data), MessageFate::InFlight { .. }));
@@ -58,7 +59,7 @@ fn drop_and_duplicate_rates_match_settings() {
     let dropped = fates.iter().filter(|fate| **fate == MessageFate::Dropped).count() as u64;
     let twice = fates
         .iter()
-        .filter(|fate| matches!(fate, MessageFate::InFlight { again: Some(_), .. }))
+        .filter(|fate| matches!(fate, MessageFate::InFlight { duplicate_delay: Some(_), .. }))
         .count() as u64;
 
     assert!((1_850..2_150).contains(&dropped), "{dropped}, {twice}");
