@@ -73,7 +73,12 @@ pub fn run(
         print(notes, &report::opening(settings, TextStyle::default()))?;
     }
 
-    let rows = measure_all(settings, stop, scratch.as_ref().map_or(Path::new(""), TempDir::path))?;
+    let scratch_path = match &scratch {
+        Some(directory) => directory.path(),
+        // Simulated workloads never use their directory.
+        None => Path::new(""),
+    };
+    let rows = measure_all(settings, stop, scratch_path)?;
 
     let mut problems: Vec<String> = rows.iter().filter_map(failure).collect();
     if rows.len() < settings.workloads.len() {
@@ -86,7 +91,9 @@ pub fn run(
     // This is decided before the cleanup: a directory that is left behind does not fail the
     // benchmark.
     let ok = problems.is_empty();
-    if let Some(Err(error)) = scratch.map(TempDir::close) {
+    if let Some(scratch) = scratch
+        && let Err(error) = scratch.close()
+    {
         problems.push(format!("note: cannot remove the temporary directory: {error}"));
     }
 
@@ -112,12 +119,10 @@ fn measure_all<'a>(
     let mut rows = Vec::new();
     for &(target, workload) in &settings.workloads {
         let run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
-        run.progress.set_prefix(format!(
-            "{}/{} {}",
-            rows.len() + 1,
-            settings.workloads.len(),
-            target.name()
-        ));
+        let number = rows.len() + 1;
+        let total = settings.workloads.len();
+        run.progress.set_prefix(format!("{number}/{total} {}", target.name()));
+
         let measured = run.measure(target);
         // Check this before the result, because stopping mid-setup can itself cause an error.
         if stop.load(Ordering::Relaxed) {
@@ -191,22 +196,25 @@ impl<'a> WorkloadRun<'a> {
         mut write: impl FnMut(Range<u64>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let keys = u64::from(self.data.len());
-        for first in (0..keys).step_by(batch as usize).take_while(|_| !self.is_stopped()) {
+        for first in (0..keys).step_by(batch as usize) {
+            if self.is_stopped() {
+                break;
+            }
             let end = keys.min(first + batch);
             write(first..end)?;
-            self.show(end as f64 / keys as f64);
+            self.show_progress(end as f64 / keys as f64);
         }
         Ok(())
     }
 
     /// Resets the progress bar for a new phase.
-    fn begin(&self, phase: &str) {
+    fn begin_phase(&self, phase: &str) {
         self.progress.set_message(format!("{}: {phase}", self.workload.name()));
-        self.show(0.0);
+        self.show_progress(0.0);
     }
 
     /// Shows the share of the phase that is complete.
-    fn show(&self, share: f64) {
+    fn show_progress(&self, share: f64) {
         self.progress.set_position((share * BAR_STEPS as f64) as u64);
     }
 

@@ -40,19 +40,25 @@ use crate::server::node;
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    let mut typed: Vec<OsString> = std::env::args_os().collect();
+    let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let program = command().override_help(help::first_screen());
-    let subcommand = support::move_subcommand_first(&program, &mut typed);
-    let status = match program.try_get_matches_from(&typed) {
+    let subcommand = support::move_subcommand_first(&program, &mut arguments);
+
+    let status = match program.try_get_matches_from(&arguments) {
         Ok(matches) => {
             let is_json = format_of(&matches) == benchmark::Format::Json;
             let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
             check_and_run(&matches, format).unwrap_or_else(|error| print_error(&error, format))
         }
-        Err(error) => match subcommand.and_then(|name| support::undeclared_flag(&name, &error)) {
-            Some(problem) => run::print_usage_error(&invalid(problem)),
-            None => run::print_usage_error(&with_hint(error, &typed)),
-        },
+        Err(error) => {
+            if let Some(subcommand) = &subcommand
+                && let Some(problem) = support::undeclared_flag(subcommand, &error)
+            {
+                run::print_usage_error(&invalid(problem))
+            } else {
+                run::print_usage_error(&with_hint(error, &arguments))
+            }
+        }
     };
     ExitCode::from(status as u8)
 }
@@ -66,10 +72,13 @@ fn command() -> Command {
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     check_subcommand(matches).map_err(invalid)?;
 
+    // A subcommand has parsed its own groups of the shared flags.
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
     }
+
+    // The `# with:` line of a script supplies the flags that the command line lacks.
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
         &cli.action
     {
@@ -80,11 +89,14 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         storage.sync.value = storage.sync.value.or(header.sync);
         storage.cache_entries.value = storage.cache_entries.value.or(header.cache_entries);
     }
-    if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) =
-        cli.action
+
+    // A curve needs nodes with a limited capacity.
+    if let Some(CliCommand::Benchmark { flags, .. }) = &cli.action
+        && flags.curve.is_some()
     {
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
+
     cli.check_values().map_err(invalid)?;
     cli.shared.cluster.validate().map_err(invalid)?;
     run::run(cli, format)
@@ -96,67 +108,89 @@ fn invalid(problem: String) -> clap::Error {
 
 /// Returns the arguments of the subcommand, or those of the program if there is none.
 fn innermost(matches: &ArgMatches) -> &ArgMatches {
-    matches.subcommand().map_or(matches, |(_, inner)| inner)
+    match matches.subcommand() {
+        Some((_, inner)) => inner,
+        None => matches,
+    }
 }
 
 fn format_of(matches: &ArgMatches) -> benchmark::Format {
-    // The lookup fails for a subcommand that does not declare the flag.
-    innermost(matches).try_get_one("format").ok().flatten().copied().unwrap_or_default()
+    match innermost(matches).try_get_one("format") {
+        Ok(Some(format)) => *format,
+        // The lookup fails for a subcommand that does not declare the flag.
+        Ok(None) | Err(_) => benchmark::Format::default(),
+    }
 }
 
 /// Rejects flags that conflict with the subcommand.
 fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let subcommand = matches.subcommand_name();
     let has_commands = matches.contains_id("commands");
+    let has_action = has_commands || subcommand.is_some();
+    let is_demo = matches.get_flag("demo");
 
-    if matches.get_flag("interactive")
-        && (matches.get_flag("demo") || has_commands || subcommand.is_some())
-    {
-        Err("`--interactive` cannot be used with a subcommand, `-c` or `--demo`".to_owned())
-    } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
-        Err("`--demo` cannot be used with a subcommand or `-c`".to_owned())
-    } else if has_commands && subcommand.is_some() {
-        Err("`-c` cannot be used with a subcommand".to_owned())
-    } else if matches.contains_id("remove_prefix") && (has_commands || subcommand.is_some()) {
-        Err("`--remove-prefix` cannot be used with a subcommand or `-c`".to_owned())
-    } else if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
-        Err(problem)
-    } else if format_of(matches) == benchmark::Format::Csv && subcommand != Some("benchmark") {
-        Err("only `benchmark` supports `--format csv`".to_owned())
-    } else {
-        Ok(())
+    if matches.get_flag("interactive") && (is_demo || has_action) {
+        return Err("`--interactive` cannot be used with a subcommand, `-c` or `--demo`".into());
     }
+    if is_demo && has_action {
+        return Err("`--demo` cannot be used with a subcommand or `-c`".into());
+    }
+    if has_commands && subcommand.is_some() {
+        return Err("`-c` cannot be used with a subcommand".into());
+    }
+    if matches.contains_id("remove_prefix") && has_action {
+        return Err("`--remove-prefix` cannot be used with a subcommand or `-c`".into());
+    }
+    if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
+        return Err(problem);
+    }
+    if format_of(matches) == benchmark::Format::Csv && subcommand != Some("benchmark") {
+        return Err("only `benchmark` supports `--format csv`".into());
+    }
+    Ok(())
 }
 
 /// Adds a hint to the errors of `kvsim put a 1`, `kvsim --demo 1` and `kvsim FILE`.
-fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
+fn with_hint(error: clap::Error, arguments: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
         return error;
     };
-    let (before, words) =
-        typed[1..].split_at(typed[1..].iter().take_while(|word| **word != *unknown).count());
-    let joined = |words: &[OsString]| words.iter().map(prompt_word).collect::<Vec<_>>().join(" ");
+    let (flags, words) = split_before(&arguments[1..], &unknown);
 
     let hint = if grammar::find(&unknown).is_some() {
-        let (words, after) =
-            words.split_at(words.iter().take_while(|word| *word != "--data-dir").count());
-        let line = joined(words);
-        if is_valid_line(&line) {
-            // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
-            let program = joined(&[&["kvsim".into()], before, after].concat());
-            let line = line.replace('\'', r"'\''");
-            format!("start `kvsim` and type it there, or run `echo '{line}' | {program}`")
-        } else {
-            format!("it is a prompt command with other arguments (see `kvsim -c 'help {unknown}'`)")
-        }
-    } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
+        prompt_command_hint(&unknown, flags, words)
+    } else if arguments.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
         format!("to show one chapter, run `kvsim demo {unknown}`")
     } else if Path::new(&unknown).is_file() {
-        format!("to run a script, use `kvsim run {}`", joined(words))
+        format!("to run a script, use `kvsim run {}`", prompt_line(words))
     } else {
         return error;
     };
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
+}
+
+/// Explains how to run the prompt command `name`, which the user took for a subcommand. `flags`
+/// are the arguments before it, and `words` begins with it.
+fn prompt_command_hint(name: &str, flags: &[OsString], words: &[OsString]) -> String {
+    // `--data-dir` and all that follows it belong to the program, not to the command.
+    let (words, trailing_flags) = split_before(words, "--data-dir");
+    let line = prompt_line(words);
+    if !is_valid_line(&line) {
+        return format!(
+            "it is a prompt command with other arguments (see `kvsim -c 'help {name}'`)"
+        );
+    }
+
+    // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
+    let program = prompt_line(&[&["kvsim".into()], flags, trailing_flags].concat());
+    let line = line.replace('\'', r"'\''");
+    format!("start `kvsim` and type it there, or run `echo '{line}' | {program}`")
+}
+
+/// Splits `words` before the first occurrence of `separator`, or at the end if there is none.
+fn split_before<'a>(words: &'a [OsString], separator: &str) -> (&'a [OsString], &'a [OsString]) {
+    let index = words.iter().position(|word| word == separator).unwrap_or(words.len());
+    words.split_at(index)
 }
 
 /// Returns true if the prompt can parse `line`.
@@ -165,11 +199,16 @@ fn is_valid_line(line: &str) -> bool {
     statements.all(|statement| statement.and_then(parse).is_ok())
 }
 
+/// Joins arguments into a line for the prompt.
+fn prompt_line(words: &[OsString]) -> String {
+    words.iter().map(prompt_word).collect::<Vec<_>>().join(" ")
+}
+
 /// Quotes an argument for the prompt. Flags stay unquoted, or they would parse as values.
 fn prompt_word(word: &OsString) -> String {
     let bytes = word.as_encoded_bytes();
-    let (dashes, name) =
-        bytes.split_at(bytes.iter().take(2).take_while(|byte| **byte == b'-').count());
+    let dash_count = bytes.iter().take(2).take_while(|byte| **byte == b'-').count();
+    let (dashes, name) = bytes.split_at(dash_count);
     if name.first().is_some_and(u8::is_ascii_alphabetic) {
         escape::escaped(dashes) + &escape::word(name)
     } else {
@@ -299,9 +338,9 @@ enum CliCommand {
         #[command(flatten)]
         save: SaveFlag,
         #[command(flatten)]
-        started: EngineFlags,
+        engines: EngineFlags,
         #[command(flatten)]
-        connected: ConnectFlags,
+        connection: ConnectFlags,
         #[command(flatten)]
         cluster: ClusterFlags,
     },
@@ -382,7 +421,8 @@ enum CliCommand {
 impl CliCommand {
     /// Returns the groups of flags that the subcommand takes, with defaults for the other groups.
     fn shared_flags(&self) -> SharedFlags {
-        let (none, no_cluster) = (SharedFlags::default(), ClusterFlags::default());
+        let none = SharedFlags::default();
+        let no_cluster = ClusterFlags::default();
         match self.clone() {
             Self::Run { shared, .. } => shared,
             Self::Demo { seed, save, .. } => {
@@ -398,13 +438,13 @@ impl CliCommand {
                 request,
                 format,
                 save,
-                started,
-                connected,
+                engines,
+                connection,
                 cluster,
                 ..
             } => {
                 let storage = StorageFlags { cache_entries, sync, ..StorageFlags::default() };
-                SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
+                SharedFlags { cluster, storage, request, format, save, engines, connection, ..none }
             }
             Self::Node { storage, replicas, vnodes, request, hedge, .. } => {
                 let cluster =
@@ -444,105 +484,146 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
 impl Cli {
     /// Rejects conflicting flag values.
     fn check_values(&self) -> Result<(), String> {
-        let SharedFlags { storage, cluster, started: EngineFlags { engine, set }, .. } =
-            &self.shared;
-        let ConnectFlags { connect, room } = &self.shared.connected;
-        let ClusterFlags { replicas, vnodes, capacity, .. } = cluster;
-        let (save, format) = (&self.shared.save.value, &self.shared.format.value);
-        let is_script = self.commands.is_some() || self.action.is_some();
-        let is_file = matches!(
-            &self.action,
-            Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-"
-        );
-        let url = connect.as_deref().map(EngineUrl::parse);
-        let is_own = matches!(&url, Some(Ok(url)) if !url.is_foreign());
-        let has_real_nodes = url.is_some() || engine.iter().any(|choice| choice.0.is_some());
-        let problem = match &self.action {
-            // Validated here because clap's error would echo the password in the URL.
-            _ if let Some(Err(problem)) = url => &format!("`--connect`: {problem}"),
-            _ if is_own && (save.is_some() || room.is_some() || self.remove_prefix.is_some()) => {
-                "`--connect kvsim://` does not take `--save`, `--room` or `--remove-prefix`"
-            }
-            _ if room.is_some() && connect.is_none() => "`--room` requires `--connect`",
-            _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
-                "`--set` requires `--engine` with one real engine"
-            }
-            Some(CliCommand::Benchmark { .. }) if cluster.zones.is_some() => {
-                "`benchmark` does not take `--zones`"
-            }
-            _ if cluster.zones.is_some() && has_real_nodes => {
-                "the script has `--zones`, which only a simulated cluster takes"
-            }
-            Some(CliCommand::Benchmark { .. }) if is_own => {
-                "`benchmark` cannot connect to kvsim://\n  tip: use `--engine kvsim`"
-            }
-            Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
-                _ if *format == benchmark::Format::Csv => {
-                    "a benchmark of a real engine supports `--format json`, but not `--format csv`"
-                }
-                [] | [EngineChoice(Some(_))] => return Ok(()),
-                _ => {
-                    "`benchmark` takes one real engine, so run it once for each (and without \
-                     `--engine` for the simulator)"
-                }
-            },
-            _ if engine.len() > 1 && self.commands.is_none() && !is_file => {
-                "several engines require a script that can be read again, so use `kvsim run FILE` \
-                 or `-c`"
-            }
-            _ if engine.len() > 1 && save.is_some() => {
-                "`--save` cannot be used with several engines"
-            }
-            Some(CliCommand::Benchmark { flags, .. })
-                if flags.curve.is_none() && save.is_some() =>
-            {
-                "`benchmark` takes `--save` only with `--curve`"
-            }
-            Some(CliCommand::Benchmark { flags, .. })
-                if flags.curve.is_some()
-                    && capacity
-                        .capacity
-                        .is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
-            {
-                &format!(
-                    "`--curve` requires a `--capacity` from {} to 1M",
-                    benchmark::Curve::MIN_CAPACITY
-                )
-            }
-            Some(CliCommand::Benchmark { flags, .. })
-                if flags.curve.is_some() && *format == benchmark::Format::Csv =>
-            {
-                "`--curve` supports `--format json`, but not `--format csv`"
-            }
-            Some(CliCommand::Benchmark { flags, .. })
-                if let Err(error) = self.shared.benchmark(flags).validate() =>
-            {
-                // clap's tip is printed as the hint.
-                let diagnostic = error.diagnostic();
-                &format!("{}\n  tip: {}", diagnostic.message, diagnostic.hint.unwrap_or_default())
-            }
+        self.check_connection()?;
+
+        let SharedFlags { storage, cluster, engines, save, .. } = &self.shared;
+        let has_one_real_engine = matches!(engines.engine[..], [EngineChoice(Some(_))]);
+        if !engines.set.is_empty() && !has_one_real_engine {
+            return Err("`--set` requires `--engine` with one real engine".into());
+        }
+
+        if let Some(CliCommand::Benchmark { flags, .. }) = &self.action {
+            return self.check_benchmark(flags);
+        }
+        self.check_engines()?;
+
+        match &self.action {
             Some(CliCommand::Lesson { name, answer, .. })
-                if save.is_some() && (name.is_none() || answer.is_some()) =>
+                if save.value.is_some() && (name.is_none() || answer.is_some()) =>
             {
-                "`--save` requires a lesson, and cannot be used with `--answer`"
+                return Err("`--save` requires a lesson, and cannot be used with `--answer`".into());
             }
-            Some(CliCommand::Node { flags, .. })
-                if flags.join.is_some() && (replicas.value.is_some() || vnodes.value.is_some()) =>
-            {
-                "`--join` does not take `--replicas` or `--vnodes`, because the cluster sets them"
+            Some(CliCommand::Node { flags, .. }) => {
+                let sets_ring = cluster.replicas.value.is_some() || cluster.vnodes.value.is_some();
+                if flags.join.is_some() && sets_ring {
+                    let problem = "`--join` does not take `--replicas` or `--vnodes`, because the \
+                                   cluster sets them";
+                    return Err(problem.into());
+                }
             }
-            // A node has a data directory by default.
-            Some(CliCommand::Node { .. }) => return Ok(()),
             Some(CliCommand::Client { flags, .. }) if let Some(peer) = flags.duplicate_peer() => {
-                &format!("`--peers` lists {peer} twice")
+                return Err(format!("`--peers` lists {peer} twice"));
             }
-            // The prompt has a data directory by default too.
-            _ if storage.recover.is_some() && storage.data_dir.is_none() && is_script => {
-                "`--recover` requires `--data-dir`"
+            _ => {}
+        }
+
+        // Only the prompt and a node have a data directory by default.
+        let is_prompt = self.commands.is_none() && self.action.is_none();
+        let is_node = matches!(self.action, Some(CliCommand::Node { .. }));
+        let has_directory = storage.data_dir.is_some() || is_prompt || is_node;
+        if storage.recover.is_some() && !has_directory {
+            return Err("`--recover` requires `--data-dir`".into());
+        }
+        Ok(())
+    }
+
+    /// Checks `--connect` and the flags that depend on it.
+    fn check_connection(&self) -> Result<(), String> {
+        let ConnectFlags { connect, room } = &self.shared.connection;
+        let Some(url) = connect else {
+            if room.is_some() {
+                return Err("`--room` requires `--connect`".into());
             }
-            _ => return Ok(()),
+            return Ok(());
         };
-        Err(problem.to_owned())
+
+        // Validated here because clap's error would echo the password in the URL.
+        let url = EngineUrl::parse(url).map_err(|problem| format!("`--connect`: {problem}"))?;
+        let needs_foreign_store =
+            self.shared.save.value.is_some() || room.is_some() || self.remove_prefix.is_some();
+        if needs_foreign_store && !url.is_foreign() {
+            let problem =
+                "`--connect kvsim://` does not take `--save`, `--room` or `--remove-prefix`";
+            return Err(problem.into());
+        }
+        Ok(())
+    }
+
+    /// Checks that the session can run on the engines that were chosen.
+    fn check_engines(&self) -> Result<(), String> {
+        let SharedFlags { cluster, engines, connection, save, .. } = &self.shared;
+        let has_real_nodes =
+            connection.connect.is_some() || engines.engine.iter().any(|choice| choice.0.is_some());
+        if cluster.zones.is_some() && has_real_nodes {
+            return Err("the script has `--zones`, which only a simulated cluster takes".into());
+        }
+
+        if engines.engine.len() > 1 {
+            if !self.can_reread_script() {
+                let problem = "several engines require a script that can be read again, so use \
+                               `kvsim run FILE` or `-c`";
+                return Err(problem.into());
+            }
+            if save.value.is_some() {
+                return Err("`--save` cannot be used with several engines".into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the script is the text of `-c` or a regular file. A missing file counts too,
+    /// and is reported when it is opened.
+    fn can_reread_script(&self) -> bool {
+        if self.commands.is_some() {
+            return true;
+        }
+        let Some(CliCommand::Run { file, .. }) = &self.action else { return false };
+        if file.exists() { file.is_file() } else { file != "-" }
+    }
+
+    /// Checks the flags of `kvsim benchmark`.
+    fn check_benchmark(&self, flags: &benchmark::Flags) -> Result<(), String> {
+        let SharedFlags { cluster, save, format, .. } = &self.shared;
+        if cluster.zones.is_some() {
+            return Err("`benchmark` does not take `--zones`".into());
+        }
+        if self.shared.is_real() {
+            return self.check_real_benchmark();
+        }
+
+        if flags.curve.is_some() {
+            let min_capacity = benchmark::Curve::MIN_CAPACITY;
+            if cluster.capacity.capacity.is_some_and(|rate| rate < min_capacity) {
+                return Err(format!("`--curve` requires a `--capacity` from {min_capacity} to 1M"));
+            }
+            if format.value == benchmark::Format::Csv {
+                return Err("`--curve` supports `--format json`, but not `--format csv`".into());
+            }
+        } else if save.value.is_some() {
+            return Err("`benchmark` takes `--save` only with `--curve`".into());
+        }
+
+        self.shared.benchmark(flags).validate().map_err(|error| {
+            // clap's tip is printed as the hint.
+            let diagnostic = error.diagnostic();
+            format!("{}\n  tip: {}", diagnostic.message, diagnostic.hint.unwrap_or_default())
+        })
+    }
+
+    /// Checks the flags of `kvsim benchmark` with `--engine` or `--connect`.
+    fn check_real_benchmark(&self) -> Result<(), String> {
+        let SharedFlags { engines, connection, format, .. } = &self.shared;
+        let problem = if connection.url().is_some_and(|url| !url.is_foreign()) {
+            "`benchmark` cannot connect to kvsim://\n  tip: use `--engine kvsim`"
+        } else if format.value == benchmark::Format::Csv {
+            "a benchmark of a real engine supports `--format json`, but not `--format csv`"
+        } else if !matches!(engines.engine[..], [] | [EngineChoice(Some(_))]) {
+            "`benchmark` takes one real engine, so run it once for each (and without `--engine` \
+             for the simulator)"
+        } else {
+            return Ok(());
+        };
+        Err(problem.into())
     }
 }
 
@@ -554,11 +635,16 @@ fn vnode_counts(text: &str) -> Result<Vec<u16>, String> {
 /// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that
 /// topic.
 fn guide_page(name: &str) -> Result<&'static str, String> {
-    let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
-    guide::page(name).or_else(of_topic).ok_or_else(|| {
-        let names: Vec<_> = guide::pages().map(|page| page.name).collect();
-        format!("expected one of {}, or a help topic", names.join(", "))
-    })
+    if let Some(text) = guide::page(name) {
+        return Ok(text);
+    }
+    if let Some(topic) = topics::find(name)
+        && let Some(text) = guide::page(topic.page)
+    {
+        return Ok(text);
+    }
+    let names: Vec<_> = guide::pages().map(|page| page.name).collect();
+    Err(format!("expected one of {}, or a help topic", names.join(", ")))
 }
 
 /// Parses the argument of `kvsim man`.

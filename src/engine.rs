@@ -91,9 +91,10 @@ impl EngineKind {
 /// be removed.
 pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let number = text.strip_prefix("kvsim:").and_then(|rest| rest.strip_suffix(':'));
-    if number.is_some_and(|number| {
-        number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())
-    }) {
+    if let Some(number) = number
+        && number.len() == 8
+        && number.bytes().all(|digit| digit.is_ascii_hexdigit())
+    {
         Ok(text.to_owned())
     } else {
         Err("expected the prefix from the first line of a session, such as `kvsim:0123abcd:`")

@@ -89,13 +89,13 @@ pub struct FindingsPage {
 impl FindingsPage {
     /// Draws the plot, and escapes the text as for a terminal.
     pub fn new(command: &str, findings: &Findings) -> FindingsPage {
-        let shown = |text: &str| escape::escaped(text.as_bytes());
+        let escaped = |text: &str| escape::escaped(text.as_bytes());
         FindingsPage {
-            command: shown(command),
-            headline: shown(&findings.headline),
+            command: escaped(command),
+            headline: escaped(&findings.headline),
             columns: findings.table.iter().flat_map(Column::all).collect(),
             plots: findings.plot.iter().map(svg::plot).collect(),
-            remarks: findings.remarks.iter().map(|remark| shown(remark)).collect(),
+            remarks: findings.remarks.iter().map(|remark| escaped(remark)).collect(),
         }
     }
 
@@ -130,9 +130,10 @@ pub fn verdict_with_pictures(
     verdict: &Verdict,
     notes: &[String],
 ) -> (String, Vec<PlotImage>) {
-    let rest = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
+    // The pictures replace the text diagrams of the violations.
+    let summary = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
     let text = text::render(
-        &Response::Judged { verdict: rest, notes: notes.to_vec() },
+        &Response::Judged { verdict: summary, notes: notes.to_vec() },
         TextStyle::default(),
     );
     let timeline = svg::timeline(history, &verdict.violations);

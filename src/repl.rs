@@ -80,7 +80,7 @@ use self::status::Flow;
 pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::ui::run_ui;
 use crate::command::grammar::SessionCommand;
-use crate::command::{Command, CommandError, Response};
+use crate::command::{Command, CommandError, ParsedCommand, Response};
 
 /// The state that lasts from one line to the next.
 struct Repl {
@@ -117,7 +117,9 @@ impl Repl {
             };
 
             self.record_solved_lesson();
-            self.lesson.take_if(|lesson| lesson.is_over);
+            if self.lesson.as_ref().is_some_and(|lesson| lesson.is_over) {
+                self.lesson = None;
+            }
             if flow != Flow::Continue {
                 return Ok(flow);
             }
@@ -137,58 +139,64 @@ impl Repl {
         {
             return Ok(Flow::Continue);
         }
-        if let Some(flow) = self.run_nested(&mut input, driver) {
+
+        // If a nested command fails, `check` stores the error in `input`. The session then reports
+        // it like that of any refused statement.
+        let mut nested_flow = None;
+        input.check(|parsed, text| {
+            nested_flow = self.run_nested(parsed, text, driver)?;
+            Ok(())
+        });
+        if let Some(flow) = nested_flow {
             return Ok(flow);
         }
 
-        let ran = match &mut self.lesson {
+        let outcome = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut self.session, input, driver)?,
         };
-        if ran.may_have_spoiled() {
+        if outcome.may_have_spoiled() {
             self.note_if_spoiled();
         }
-        Ok(ran.flow)
+        Ok(outcome.flow)
     }
 
-    /// Runs `source`, `lesson` or `demo`. Returns `None` for other statements, or after storing an
-    /// error in `input`.
-    fn run_nested(&mut self, input: &mut Input, driver: &mut dyn Driver) -> Option<Flow> {
-        let mut flow = None;
-        input.check(|parsed, text| {
-            let Command::Session(command) = &parsed.command else { return Ok(()) };
-            driver.allow(parsed)?;
-            self.console.output.flush()?;
+    /// Runs `source`, `lesson` or `demo`, which run lines of their own. Returns `None` for other
+    /// commands.
+    fn run_nested(
+        &mut self,
+        parsed: &ParsedCommand,
+        text: &str,
+        driver: &mut dyn Driver,
+    ) -> Result<Option<Flow>, CommandError> {
+        let Command::Session(command) = &parsed.command else { return Ok(None) };
+        driver.allow(parsed)?;
+        self.console.output.flush()?;
 
-            if let SessionCommand::Source { path } = command {
-                flow = Some(script::source(self, path, driver)?);
-                return Ok(());
-            }
+        if let SessionCommand::Source { path } = command {
+            return Ok(Some(script::source(self, path, driver)?));
+        }
 
-            // Lessons and the demo need the simulator, so a real cluster is left to refuse them.
-            let Some(simulation) = self.current().simulation() else { return Ok(()) };
-            let seed = simulation.cluster().config().seed;
-            match command {
-                SessionCommand::Lesson { name: Some(name) } => {
-                    let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
-                    self.open_lesson(chapters, first.unwrap_or(0))?;
-                }
-                SessionCommand::Lesson { name: None } => {
-                    let list = lessons::list_lessons(&self.solved_lessons);
-                    let list = self.current().answer(text.to_owned().into(), None, Ok(list));
-                    driver.show(&mut self.console.output, Some("lesson"), &list)?;
-                }
-                SessionCommand::Demo { chapter } => {
-                    let only =
-                        chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-                    self.play_demo(only, seed, driver)?;
-                }
-                _ => return Ok(()),
+        // Lessons and the demo need the simulator, so a real cluster is left to refuse them.
+        let Some(simulation) = self.current().simulation() else { return Ok(None) };
+        let seed = simulation.cluster().config().seed;
+        match command {
+            SessionCommand::Lesson { name: Some(name) } => {
+                let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
+                self.open_lesson(chapters, first.unwrap_or(0))?;
             }
-            flow = Some(Flow::Continue);
-            Ok(())
-        });
-        flow
+            SessionCommand::Lesson { name: None } => {
+                let list = lessons::list_lessons(&self.solved_lessons);
+                let result = self.current().answer(text.to_owned().into(), None, Ok(list));
+                driver.show(&mut self.console.output, Some("lesson"), &result)?;
+            }
+            SessionCommand::Demo { chapter } => {
+                let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
+                self.play_demo(only, seed, driver)?;
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(Flow::Continue))
     }
 
     /// Plays the tour, or `only` one of its chapters, on a separate cluster.
@@ -200,10 +208,10 @@ impl Repl {
     ) -> Result<(), CommandError> {
         // The demo shares the console, but `ring` must not draw one cluster's key on the other.
         let last_key = self.console.last_key.take();
-        let played =
+        let result =
             lessons::play_demo(lessons::tour(), only, seed, driver.editor(), &mut self.console);
         self.console.last_key = last_key;
-        played?;
+        result?;
 
         let end = Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
         driver.show(&mut self.console.output, Some("demo"), &Ok(end))?;
@@ -216,9 +224,11 @@ impl Repl {
         let flow = self.run_line(line, driver)?;
 
         // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction.
-        let is_intact =
-            self.current().transactions().is_some_and(|open| open.failed_step().is_none());
-        if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
+        if self.console.interrupt.is_set()
+            && let Some(transactions) = self.current().transactions()
+            && transactions.current().is_some()
+            && transactions.failed_step().is_none()
+        {
             self.lose_input(LostStep::from_line(&String::from_utf8_lossy(line), None));
         }
 
@@ -265,8 +275,8 @@ impl Repl {
             self.console.interrupt.install(script.waker.clone());
         }
         let mut batch = Batch::new(options.bail);
-        let ran = script::run(self, script, &mut batch);
-        Ok(batch.finish(self, ran)?)
+        let result = script::run(self, script, &mut batch);
+        Ok(batch.finish(self, result)?)
     }
 
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
@@ -291,6 +301,7 @@ impl Repl {
             self.console.output.notice(line);
         }
 
+        // The session's own error takes precedence over those of closing and saving.
         let status = match status {
             Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 SessionStatus::Done
@@ -303,6 +314,7 @@ impl Repl {
         Ok(status)
     }
 
+    /// Lets a simulated cluster finish its work in flight, and prints the outcomes.
     fn shut_down(&mut self) -> Result<(), CommandError> {
         let Some(simulation) = self.session.simulation() else { return Ok(()) };
         self.console.output.start_spinner("exit");
@@ -313,6 +325,7 @@ impl Repl {
         result
     }
 
+    /// Writes the file of `--save`, if there is one.
     fn save(&mut self) -> Result<(), CommandError> {
         let Some(target) = self.save_at_end.take() else { return Ok(()) };
         if !self.session.can_save() {
@@ -341,7 +354,7 @@ impl Repl {
 
     /// Returns the names that TAB can complete.
     fn names(&mut self) -> KnownNames {
-        KnownNames { nodes: self.current().nodes(), keys: self.console.used_keys.words() }
+        KnownNames { nodes: self.current().node_names(), keys: self.console.used_keys.words() }
     }
 
     /// Plays a chapter up to its first question or exercise.
@@ -377,20 +390,23 @@ impl Repl {
 
     /// Warns if the current transaction is spoiled, which the step's own error does not mention.
     fn note_if_spoiled(&mut self) {
-        let Some(open) = self.current().transactions() else { return };
-        if open.failed_step().is_none() {
+        let Some(transactions) = self.current().transactions() else { return };
+        if transactions.failed_step().is_none() {
             return;
         }
-        let Some(name) = open.current().map(str::to_owned) else { return };
+        let Some(name) = transactions.current().map(str::to_owned) else { return };
 
         let may_undo =
             matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
-        let remedy = match (may_abort, may_undo) {
-            (true, true) => "`abort` it, or undo that step with `back`",
-            (true, false) => "`abort` it",
-            (false, true) => "undo that step with `back`",
-            (false, false) => "type `again` to start over",
+        let remedy = if may_abort && may_undo {
+            "`abort` it, or undo that step with `back`"
+        } else if may_abort {
+            "`abort` it"
+        } else if may_undo {
+            "undo that step with `back`"
+        } else {
+            "type `again` to start over"
         };
         self.console.output.note(&format!("a step has failed, so {name} cannot commit; {remedy}"));
     }

@@ -32,8 +32,8 @@ fn catch_termination() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Returns true if SIGHUP is ignored. Tests a child, which inherits the setting, to avoid unsafe
-/// code.
+/// Returns true if SIGHUP is ignored. Asking the system would need unsafe code, so this starts a
+/// shell, which inherits the setting, and checks whether it survives the signal.
 #[cfg(unix)]
 fn ignores_hangup() -> bool {
     std::process::Command::new("/bin/sh")

@@ -48,124 +48,135 @@ struct Experiment<'a> {
 }
 
 impl Experiment<'_> {
+    /// Saturates clusters of increasing size.
     fn throughput_by_nodes(&self) -> Result<Findings, Error> {
-        let most = self.settings.cluster.nodes;
-        let doubled = std::iter::successors(Some(3), |nodes| Some(2 * nodes));
-        let fewer = [1, 2].into_iter().chain(doubled).take_while(|nodes| *nodes < most);
-        // A level that needs more replicas than there are nodes would fail every request.
-        let sizes: Vec<usize> = fewer
-            .filter(|nodes| self.settings.replicas_needed(*nodes) <= *nodes)
-            .chain([most])
-            .collect();
+        let sizes = self.cluster_sizes();
         self.progress.set_length(sizes.len() as u64);
 
+        let mut headline = String::new();
+        let mut rows = Vec::new();
         let mut points = Vec::new();
+        let mut is_always_saturated = true;
         for nodes in sizes {
             let run = self.saturate(nodes)?;
-            let is_last = run.is_at_client_limit();
-            points.push((nodes, run));
+            // The headline describes the largest cluster that was measured.
+            headline = throughput_of(nodes, &run);
+            rows.push(vec![
+                Figure::count("nodes", "nodes", nodes as u64),
+                goodput(&run),
+                Figure::number("per_node", "per\nnode", run.goodput() / nodes as f64),
+                failures(&run),
+                busiest(&run),
+            ]);
+            points.push((nodes as f64, run.goodput()));
+            if utilisation(&run) < BUSY {
+                is_always_saturated = false;
+            }
+
             // The clients are now the bottleneck, so further points would be misleadingly flat.
-            if is_last {
+            if run.is_at_client_limit() {
                 break;
             }
         }
-        let rows = points.iter().map(|(nodes, run)| {
-            let per_node = Figure::number("per_node", "per\nnode", run.goodput() / *nodes as f64);
-            vec![
-                Figure::count("nodes", "nodes", *nodes as u64),
-                goodput(run),
-                per_node,
-                failures(run),
-                busiest(run),
-            ]
-        });
-        let curve = points.iter().map(|(nodes, run)| (*nodes as f64, run.goodput())).collect();
-        let plot =
-            plot(["requests per second", "nodes"], Scale::Linear, vec![(String::new(), curve)]);
 
-        let headline =
-            points.last().map(|(nodes, run)| throughput_of(*nodes, run)).unwrap_or_default();
-        let mut findings = self.findings(headline, rows.collect(), plot);
-        findings.remarks.extend(idle_nodes_remark(points.iter().map(|(_, run)| run)));
+        let plot = Plot {
+            title: "requests per second".to_owned(),
+            x_label: "nodes".to_owned(),
+            y_scale: Scale::Linear,
+            curves: vec![(String::new(), points)],
+            bands: Vec::new(),
+        };
+        let mut findings = self.findings(headline, rows, plot);
+        if !is_always_saturated {
+            findings.remarks.push(idle_nodes_remark());
+        }
         Ok(findings)
     }
 
+    /// Returns the sizes to measure: 1, 2, 3, 6, 12 and so on, and finally `--nodes`.
+    fn cluster_sizes(&self) -> Vec<usize> {
+        let max_nodes = self.settings.cluster.nodes;
+        let mut sizes = Vec::new();
+        let mut nodes = 1;
+        while nodes < max_nodes {
+            // A level that needs more replicas than there are nodes would fail every request.
+            if self.settings.replicas_needed(nodes) <= nodes {
+                sizes.push(nodes);
+            }
+            nodes = if nodes < 3 { nodes + 1 } else { nodes * 2 };
+        }
+        sizes.push(max_nodes);
+        sizes
+    }
+
+    /// Finds the peak throughput, then offers each fraction of it in [`LOADS`].
     fn latency_by_load(&self) -> Result<Findings, Error> {
         self.progress.set_length(1 + LOADS.len() as u64);
         let nodes = self.settings.cluster.nodes;
-        let saturated = self.saturate(nodes)?;
+        let peak = self.saturate(nodes)?;
 
-        let mut points = Vec::new();
+        let mut rows = Vec::new();
+        let mut p50_points = Vec::new();
+        let mut p99_points = Vec::new();
         for load in LOADS {
-            let rate = ((saturated.goodput() * load) as usize).clamp(1, MAX_RATE);
+            let rate = ((peak.goodput() * load) as usize).clamp(1, MAX_RATE);
             let duration = (Duration::from_secs(REQUESTS_PER_LOAD) / rate as u64).min(MAX_DURATION);
-            points.push((rate, self.run(nodes, Load::Rate(rate), duration)?));
-        }
-        let latency = |field, heading, time: Option<Duration>| {
-            Figure::new(
-                field,
-                heading,
-                time.map(|time| time.as_micros()),
-                time.map_or("-".to_owned(), timespan),
-            )
-        };
-        let rows = points.iter().map(|(rate, run)| {
-            let (p50, p99) = (latency("p50_us", "p50", run.p50), latency("p99_us", "p99", run.p99));
-            vec![
-                Figure::count("offered", "offered\nper second", *rate as u64),
-                goodput(run),
-                failures(run),
-                p50,
-                p99,
-                busiest(run),
-            ]
-        });
-        let curve = |name: &str, of: fn(&LoadInterval) -> Option<Duration>| {
-            let point = |(rate, run): &(usize, LoadInterval)| {
-                Some((*rate as f64, of(run)?.as_micros() as f64 / 1_000.0))
-            };
-            (name.to_owned(), points.iter().filter_map(point).collect())
-        };
-        let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
-        let plot = plot(
-            ["latency of successful requests (ms)", "offered requests per second"],
-            Scale::Log,
-            curves,
-        );
+            let run = self.run(nodes, Load::Rate(rate), duration)?;
 
-        let headline = throughput_of(nodes, &saturated);
-        let mut findings = self.findings(headline, rows.collect(), plot);
-        findings.remarks.extend(idle_nodes_remark([&saturated].into_iter()));
+            rows.push(vec![
+                Figure::count("offered", "offered\nper second", rate as u64),
+                goodput(&run),
+                failures(&run),
+                latency("p50_us", "p50", run.p50),
+                latency("p99_us", "p99", run.p99),
+                busiest(&run),
+            ]);
+            if let Some(p50) = run.p50 {
+                p50_points.push((rate as f64, milliseconds(p50)));
+            }
+            if let Some(p99) = run.p99 {
+                p99_points.push((rate as f64, milliseconds(p99)));
+            }
+        }
+
+        let plot = Plot {
+            title: "latency of successful requests (ms)".to_owned(),
+            x_label: "offered requests per second".to_owned(),
+            y_scale: Scale::Log,
+            curves: vec![("p50".to_owned(), p50_points), ("p99".to_owned(), p99_points)],
+            bands: Vec::new(),
+        };
+        let mut findings = self.findings(throughput_of(nodes, &peak), rows, plot);
+        if utilisation(&peak) < BUSY {
+            findings.remarks.push(idle_nodes_remark());
+        }
         Ok(findings)
     }
 
     /// Runs enough closed-loop clients to keep the busiest node busy.
     fn saturate(&self, nodes: usize) -> Result<LoadInterval, Error> {
-        let cost = self
-            .settings
-            .cluster
-            .capacity
-            .map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).as_micros())
-            .max(1);
-        let per_node = (QUEUED_WORK.as_micros() / cost).max(1) as usize;
-        let duration =
-            Duration::from_micros(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
-        self.run(nodes, Load::Clients((per_node * nodes).min(MAX_CLIENTS)), duration)
+        // The time that a node spends on one request.
+        let cost_micros = match self.settings.cluster.capacity {
+            Some(capacity) => capacity.mean_cost(self.settings.value_bytes).as_micros().max(1),
+            None => 1,
+        };
+
+        let clients_per_node = (QUEUED_WORK.as_micros() / cost_micros).max(1) as usize;
+        let clients = (clients_per_node * nodes).min(MAX_CLIENTS);
+        let duration = Duration::from_micros(cost_micros * REQUESTS_PER_NODE);
+        self.run(nodes, Load::Clients(clients), duration.clamp(MIN_DURATION, MAX_DURATION))
     }
 
+    /// Measures one point: runs `load` on a new cluster for `duration`.
     fn run(&self, nodes: usize, load: Load, duration: Duration) -> Result<LoadInterval, Error> {
-        let (mut cluster, _) = Cluster::open(
-            ClusterConfig { nodes, ..self.settings.cluster.clone() },
-            Backing::Memory,
-        )?;
+        let config = ClusterConfig { nodes, ..self.settings.cluster.clone() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
         cluster.records().keep_only_counts();
-        let keys = self.settings.keys.into();
-        let value_size = self.settings.value_bytes;
-
         cluster.session().set_interrupt(Arc::clone(self.stop));
+
         cluster.start_clients(ClientsOptions {
-            keys,
-            value_size,
+            keys: self.settings.keys.into(),
+            value_size: self.settings.value_bytes,
             duration,
             ..ClientsOptions::new(load)
         })?;
@@ -201,11 +212,8 @@ impl Experiment<'_> {
 
 /// Describes the throughput of a `run` meant to saturate `nodes` nodes.
 fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
-    let subject = format!(
-        "{} {}",
-        plural(nodes, "simulated node"),
-        if nodes == 1 { "serves" } else { "serve" }
-    );
+    let verb = if nodes == 1 { "serves" } else { "serve" };
+    let subject = format!("{} {verb}", plural(nodes, "simulated node"));
     let rate = grouped(run.goodput().round() as u64);
     if run.is_at_client_limit() {
         format!(
@@ -238,20 +246,26 @@ fn utilisation(run: &LoadInterval) -> f64 {
     run.busiest.as_ref().map_or(0.0, |busiest| busiest.utilisation)
 }
 
-/// Returns a remark if any run failed to saturate a node.
-fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
-    let rate = grouped(MAX_RATE as u64);
-    let remark = format!(
-        "Where no node is nearly 100% busy, requests were dropped or the clients reached their \
-         limit of {rate} per second."
-    );
-    if runs.any(|run| utilisation(run) < BUSY) { Some(remark) } else { None }
+/// Returns the cell of a percentile, or a dash if there is none.
+fn latency(field: &'static str, heading: &'static str, time: Option<Duration>) -> Figure {
+    let text = match time {
+        Some(time) => timespan(time),
+        None => "-".to_owned(),
+    };
+    Figure::new(field, heading, time.map(|time| time.as_micros()), text)
 }
 
-/// `labels` are those of the vertical and the horizontal axis.
-fn plot(labels: [&str; 2], y_scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>) -> Plot {
-    let [title, x_label] = labels.map(str::to_owned);
-    Plot { title, x_label, y_scale, curves, bands: Vec::new() }
+fn milliseconds(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1_000.0
+}
+
+/// Returns the remark for a run that failed to saturate a node.
+fn idle_nodes_remark() -> String {
+    let rate = grouped(MAX_RATE as u64);
+    format!(
+        "Where no node is nearly 100% busy, requests were dropped or the clients reached their \
+         limit of {rate} per second."
+    )
 }
 
 /// The utilisation at which a node counts as saturated.

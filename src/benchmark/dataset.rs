@@ -12,6 +12,7 @@ use super::flags::Settings;
 #[derive(Debug)]
 pub struct Dataset {
     keys: Vec<[u8; KEY_BYTES]>,
+    /// The random bytes from which the values are cut.
     noise: Vec<u8>,
     value_bytes: usize,
     streams: RngStreams,
@@ -21,7 +22,7 @@ impl Dataset {
     pub fn new(settings: &Settings) -> Dataset {
         let streams = RngStreams::new(settings.cluster.seed);
         let mut rng = streams.stream("noise");
-        let words = (settings.value_bytes + PLACES).div_ceil(8);
+        let words = (settings.value_bytes + NOISE_OFFSETS).div_ceil(8);
         Dataset {
             keys: (0..settings.keys).map(key).collect(),
             noise: (0..words).flat_map(|_| rng.next_u64().to_le_bytes()).collect(),
@@ -52,7 +53,7 @@ impl Dataset {
 
     /// Replaces `value` by the value of a key in a round.
     pub fn fill(&self, key: u32, round: u32, value: &mut Vec<u8>) {
-        let round = self.shown(round);
+        let round = self.stored_round(round);
         value.clear();
         value.extend(key.to_le_bytes());
         value.extend(round.to_le_bytes());
@@ -66,13 +67,16 @@ impl Dataset {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
 
-        // The round in the header determines the expected bytes.
-        let (head, noise) = value.split_at(value.len().min(HEAD_BYTES));
-        let round =
-            head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
-        let expected_head = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
+        // The round in the header determines the expected bytes. A short value has only a part of
+        // the header.
+        let (header, noise) = value.split_at(value.len().min(HEADER_BYTES));
+        let round = match *header {
+            [_, _, _, _, a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
+            _ => 0,
+        };
+        let expected_header = [key.to_le_bytes(), round.to_le_bytes()];
         let was_written = value.len() == self.value_bytes
-            && expected_head.take(head.len()).eq(head.iter().copied())
+            && expected_header.as_flattened().starts_with(header)
             && noise == self.noise_of(key, round);
         if !was_written {
             return Err(format!(
@@ -85,13 +89,14 @@ impl Dataset {
 
     /// Returns the round that a read will find. A value that is too short to hold a round has
     /// round 0.
-    pub fn shown(&self, round: u32) -> u32 {
-        if self.value_bytes < HEAD_BYTES { 0 } else { round }
+    pub fn stored_round(&self, round: u32) -> u32 {
+        if self.value_bytes < HEADER_BYTES { 0 } else { round }
     }
 
+    /// Returns the bytes that follow the header in the value of a key in a round.
     fn noise_of(&self, key: u32, round: u32) -> &[u8] {
-        let start = key.wrapping_add(round.wrapping_mul(31)) as usize % PLACES;
-        &self.noise[start..start + self.value_bytes.saturating_sub(HEAD_BYTES)]
+        let start = key.wrapping_add(round.wrapping_mul(31)) as usize % NOISE_OFFSETS;
+        &self.noise[start..start + self.value_bytes.saturating_sub(HEADER_BYTES)]
     }
 }
 
@@ -104,9 +109,9 @@ fn key(number: u32) -> [u8; KEY_BYTES] {
 
 const KEY_BYTES: usize = 16;
 /// The size of the value header: key number and round.
-const HEAD_BYTES: usize = 8;
+const HEADER_BYTES: usize = 8;
 /// The number of offsets at which a value's slice of the noise can begin.
-const PLACES: usize = 4_096;
+const NOISE_OFFSETS: usize = 4_096;
 
 #[cfg(test)]
 mod tests;

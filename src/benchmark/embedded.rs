@@ -20,10 +20,10 @@ use super::workers::{self, CacheCounts, Failures, Measurement, RunLength, Worker
 pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     let WorkloadRun { workload, settings, .. } = *run;
 
-    run.begin("loading");
+    run.begin_phase("loading");
     let store = open(run)?;
     store.skip_final_sync();
-    run.load(LOADED_AT_ONCE, |puts| write_batch(&store, &run.data, puts))?;
+    run.load(BATCH_KEYS, |puts| write_batch(&store, &run.data, puts))?;
     // Otherwise the measured work would pay for this sync.
     store.sync()?;
     if workload.has_gets() {
@@ -31,11 +31,18 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
         read_all(&store, run, |_, _| true)?;
     }
 
-    let data = &run.data;
-    let worker =
-        |rng| StoreWorker { workload, store: &store, data, rng, value: Vec::new(), round: 0 };
-    let mut workers: Vec<_> =
-        (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
+    let mut workers = Vec::new();
+    for thread in 0..settings.threads {
+        workers.push(StoreWorker {
+            workload,
+            store: &store,
+            data: &run.data,
+            rng: run.data.order(thread),
+            value: Vec::new(),
+            round: 0,
+        });
+    }
+
     let before = cache_counts(&store);
     let mut measured = workers::measure(&mut workers, run);
     if workload.has_gets() {
@@ -60,30 +67,12 @@ fn cache_counts(store: &KeyValueStore) -> CacheCounts {
 /// Fills the WALs, closes the store and times its recovery. Then verifies the last value of every
 /// key.
 pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
-    run.begin("loading");
+    run.begin_phase("loading");
     let store = open(run)?;
-    run.load(LOADED_AT_ONCE, |puts| write_batch(&store, &run.data, puts))?;
+    run.load(BATCH_KEYS, |puts| write_batch(&store, &run.data, puts))?;
 
-    run.begin("writing WALs");
-    let length = match run.settings.length {
-        // `--ops` counts log records here, and a put writes one on each replica.
-        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.replicas() as u64)),
-        // The other half is for syncing the logs and reading them.
-        time @ RunLength::Time(_) => time.divided(2),
-    };
-
-    let begin = workers::now();
-    let keys = u64::from(run.data.len());
-    let mut puts = keys;
-    let mut elapsed = Duration::ZERO;
-    while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed)
-        && !run.is_stopped()
-    {
-        write_batch(&store, &run.data, puts..puts + batch)?;
-        puts += batch;
-        elapsed = workers::now() - begin;
-        run.show(length.progress(puts, elapsed));
-    }
+    run.begin_phase("writing WALs");
+    let puts = fill_wals(&store, run)?;
     if run.is_stopped() {
         store.skip_final_sync();
         return Ok(Measurement::default());
@@ -91,7 +80,7 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     drop(store);
     let records = count_records(run)?;
 
-    run.begin("measuring");
+    run.begin_phase("measuring");
     let mut measured = Measurement::default();
     let begin = workers::now();
     let store = open(run)?;
@@ -99,24 +88,52 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     store.skip_final_sync();
 
     // The puts may have ended within a round. The keys from that point on are one round behind.
-    let last_round = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
-    measured.failures =
-        read_all(&store, run, |key, round| round == run.data.shown(last_round(key)))?;
+    let keys = u64::from(run.data.len());
+    let next_round = puts / keys;
+    let next_key = puts % keys;
+    measured.failures = read_all(&store, run, |key, round| {
+        let last_round = if u64::from(key) < next_key { next_round } else { next_round - 1 };
+        round == run.data.stored_round(last_round as u32)
+    })?;
     Ok(measured)
+}
+
+/// Overwrites the loaded keys in order, until the WALs are long enough for the run. Returns the
+/// number of puts, including those that loaded the keys.
+fn fill_wals(store: &KeyValueStore, run: &WorkloadRun<'_>) -> Result<u64, Error> {
+    let length = match run.settings.length {
+        // `--ops` counts log records here, and a put writes one on each replica.
+        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.replicas() as u64)),
+        // The other half is for syncing the logs and reading them.
+        RunLength::Time(time) => RunLength::Time(time / 2),
+    };
+
+    let begin = workers::now();
+    let mut puts = u64::from(run.data.len());
+    let mut elapsed = Duration::ZERO;
+    while let Some(batch) = length.next_batch(BATCH_KEYS, puts, elapsed)
+        && !run.is_stopped()
+    {
+        write_batch(store, &run.data, puts..puts + batch)?;
+        puts += batch;
+        elapsed = workers::now() - begin;
+        run.show_progress(length.progress(puts, elapsed));
+    }
+    Ok(puts)
 }
 
 /// Counts the WAL records that remain after compaction.
 fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     // The manifest is ignored because the directory exists.
     let config = &run.settings.cluster;
-    let fresh = Manifest {
+    let manifest = Manifest {
         clock: ClockKind::Wall,
         replicas: config.replicas,
         vnodes: config.vnodes,
         cluster_uid: 0,
         has_zones: false,
     };
-    let (directory, labels) = Directory::open(&run.directory, &fresh)?;
+    let (directory, labels) = Directory::open(&run.directory, &manifest)?;
 
     let mut records = 0;
     for label in labels {
@@ -146,7 +163,10 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
         .build()?;
 
     if store.server_count() == 0 {
-        for number in (1..=config.nodes).take_while(|_| !run.is_stopped()) {
+        for number in 1..=config.nodes {
+            if run.is_stopped() {
+                break;
+            }
             store.add_server(&format!("node{number}"))?;
         }
     }
@@ -166,27 +186,30 @@ fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Resul
     Ok(store.set_many(pairs)?)
 }
 
-/// Reads every key and counts those whose value was never written, or whose round is not `right`.
+/// Reads every key and counts those whose value was never written, or is outdated.
+///
+/// `is_current` takes a key and the round of its value.
 fn read_all(
     store: &KeyValueStore,
     run: &WorkloadRun,
-    right: impl Fn(u32, u32) -> bool,
+    is_current: impl Fn(u32, u32) -> bool,
 ) -> Result<Failures, Error> {
     let mut failures = Failures::default();
-    run.begin("reading back");
-    for first in
-        (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped())
-    {
-        let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
+    run.begin_phase("reading back");
+    for first in (0..run.data.len()).step_by(BATCH_KEYS as usize) {
+        if run.is_stopped() {
+            break;
+        }
+        let keys = first..run.data.len().min(first + BATCH_KEYS as u32);
         let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {
             match run.data.round(key, value.as_deref()) {
-                Ok(round) if right(key, round) => {}
+                Ok(round) if is_current(key, round) => {}
                 Ok(_) => failures.add(|| format!("key {key} has an outdated value")),
                 Err(problem) => failures.add(|| problem),
             }
         }
-        run.show(f64::from(first) / f64::from(run.data.len()));
+        run.show_progress(f64::from(first) / f64::from(run.data.len()));
     }
     Ok(failures)
 }
@@ -228,11 +251,11 @@ impl Worker for StoreWorker<'_> {
                 round => Err(format!("a read returned write {round}, which never happened")),
             },
             // Other threads write too, so any round will do.
-            BenchWorkload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
+            BenchWorkload::Mixed if workers::flip_coin(&mut self.rng) => self.read().map(drop),
             _ => self.write(),
         }
     }
 }
 
 /// The batch size for setup and verification.
-const LOADED_AT_ONCE: u64 = 256;
+const BATCH_KEYS: u64 = 256;

@@ -268,9 +268,10 @@ impl Settings {
 }
 
 fn value_size(text: &str) -> Result<usize, String> {
-    let size = units::size(text).filter(|size| *size <= DEFAULT_MAX_VALUE as u64);
-    size.map(|size| size as usize)
-        .ok_or_else(|| format!("expected {} (at most 1 MiB)", units::SIZE_FORM))
+    match units::size(text) {
+        Some(size) if size <= DEFAULT_MAX_VALUE as u64 => Ok(size as usize),
+        _ => Err(format!("expected {} (at most 1 MiB)", units::SIZE_FORM)),
+    }
 }
 
 /// Explains the results, at the end of `--help`.

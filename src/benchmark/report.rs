@@ -1,6 +1,6 @@
 //! Results as text, JSON and CSV.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::flags::{BenchWorkload, Settings, Target};
 use super::workers::Measurement;
@@ -20,9 +20,9 @@ impl Row<'_> {
     /// Returns the cells under [`HEADER`].
     fn cells(&self) -> [String; 5] {
         // A single call has no percentiles.
-        let has_latency =
-            !matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode)
-                && self.measured.ops > 0;
+        let is_single_call =
+            matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode);
+        let has_latency = !is_single_call && self.measured.ops > 0;
         let latency = |quantile| {
             if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() }
         };
@@ -34,13 +34,13 @@ impl Row<'_> {
 
     /// Returns the workload's name, and its unit if that is not a single request.
     fn label(&self) -> String {
-        let name = self.workload.name();
+        let workload = self.workload.name();
         match self.workload {
             BenchWorkload::Addnode if let Some(share) = self.measured.moved_share => {
-                format!("{name} ({} of copies)", percent(share))
+                format!("{workload} ({} of copies)", percent(share))
             }
-            BenchWorkload::Recovery => format!("{name} (WAL records)"),
-            _ => name.to_owned(),
+            BenchWorkload::Recovery => format!("{workload} (WAL records)"),
+            _ => workload.to_owned(),
         }
     }
 
@@ -55,11 +55,11 @@ impl Row<'_> {
         }
     }
 
-    /// Returns the fields of JSON and CSV, as an object.
-    fn fields(&self) -> Value {
+    /// Returns the fields of JSON and CSV.
+    fn fields(&self) -> Map<String, Value> {
         let Row { settings, target, workload, ref measured } = *self;
         let is_single_threaded = target == Target::Simulated || workload == BenchWorkload::Recovery;
-        json!({
+        let fields = json!({
             "name": workload.name(),
             "engine": if target == Target::Simulated { "sim" } else { "inline" },
             "threads": if is_single_threaded { 1 } else { settings.threads },
@@ -78,7 +78,9 @@ impl Row<'_> {
             "p999_us": self.microseconds(0.999),
             "hit_rate": measured.hit_rate,
             "moved_share": measured.moved_share,
-        })
+        });
+        let Value::Object(fields) = fields else { unreachable!("the literal is an object") };
+        fields
     }
 
     fn microseconds(&self, quantile: f64) -> f64 {
@@ -136,11 +138,6 @@ pub fn json(rows: &[Row<'_>], ok: bool) -> Vec<u8> {
 
 /// Returns a header, and one line per row.
 pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
-    let line = |row: &Row<'_>, cell: fn((&String, &Value)) -> String| {
-        row.fields().as_object().into_iter().flatten().map(cell).collect::<Vec<_>>().join(",")
-            + "\n"
-    };
-
     // The names come from an empty row, so that there is a header even if no workload has finished.
     let empty = Row {
         settings,
@@ -148,9 +145,13 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
         workload: BenchWorkload::Write,
         measured: Measurement::default(),
     };
-    let mut text = line(&empty, |(name, _)| name.clone());
+    let header: Vec<String> = empty.fields().into_iter().map(|(name, _)| name).collect();
+
+    let mut text = header.join(",") + "\n";
     for row in rows {
-        text.push_str(&line(row, |(_, value)| csv_cell(value)));
+        let cells: Vec<String> = row.fields().values().map(csv_cell).collect();
+        text += &cells.join(",");
+        text.push('\n');
     }
     text.into_bytes()
 }

@@ -12,7 +12,7 @@ use super::{BenchWorkload, WorkloadRun};
 
 /// Measures a join, or requests that one client sends one at a time.
 pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
-    run.begin("loading");
+    run.begin_phase("loading");
     let (mut cluster, _) = Cluster::open(run.settings.cluster.clone(), Backing::Memory)?;
 
     let data = &run.data;
@@ -31,7 +31,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
         workload: run.workload,
         cluster,
         data,
-        order: data.order(0),
+        rng: data.order(0),
         value,
         rounds,
         options,
@@ -58,7 +58,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 
 /// Measures adding one node, then verifies every key.
 fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
-    run.begin("measuring");
+    run.begin_phase("measuring");
     client.cluster.finish_operations();
     client.cluster.session().set_interrupt(Arc::clone(run.stop));
 
@@ -80,7 +80,8 @@ struct Client<'a> {
     workload: BenchWorkload,
     cluster: Cluster,
     data: &'a Dataset,
-    order: Rng,
+    rng: Rng,
+    /// The value of the last put, kept to reuse its allocation.
     value: Vec<u8>,
     /// The round of each key's last write.
     rounds: Vec<u32>,
@@ -96,12 +97,15 @@ impl Client<'_> {
     /// Reads every key, counting missing or stale values as failures.
     fn read_all(&mut self, run: &WorkloadRun<'_>) -> Failures {
         let mut failures = Failures::default();
-        run.begin("reading back");
-        for key in (0..self.data.len()).take_while(|_| !run.is_stopped()) {
+        run.begin_phase("reading back");
+        for key in 0..self.data.len() {
+            if run.is_stopped() {
+                break;
+            }
             if let Err(problem) = self.get(key) {
                 failures.add(|| problem);
             }
-            run.show(f64::from(key) / f64::from(self.data.len()));
+            run.show_progress(f64::from(key) / f64::from(self.data.len()));
         }
         failures
     }
@@ -119,7 +123,7 @@ impl Client<'_> {
             .get(self.data.key(key), &self.options)
             .map_err(|error| error.to_string())?;
         let round = self.data.round(key, report.value.as_deref())?;
-        let written = self.data.shown(self.rounds[key as usize]);
+        let written = self.data.stored_round(self.rounds[key as usize]);
         if round == written {
             Ok(())
         } else {
@@ -130,10 +134,10 @@ impl Client<'_> {
 
 impl Worker for Client<'_> {
     fn call(&mut self) -> Result<(), String> {
-        let key = self.data.choose(&mut self.order);
+        let key = self.data.choose(&mut self.rng);
         match self.workload {
             BenchWorkload::Read => self.get(key),
-            BenchWorkload::Mixed if self.order.next_u64() >> 63 == 1 => self.get(key),
+            BenchWorkload::Mixed if workers::flip_coin(&mut self.rng) => self.get(key),
             _ => self.put(key).map_err(|error| error.to_string()),
         }
     }

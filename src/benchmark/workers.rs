@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use kvsim_core::types::rng::Rng;
 
 use super::WorkloadRun;
 
@@ -26,10 +27,13 @@ pub enum RunLength {
 impl RunLength {
     /// Returns `ops` operations, or the default time if no number is given.
     pub fn new(ops: Option<u64>) -> RunLength {
-        ops.map_or(RunLength::Time(DEFAULT_DURATION), RunLength::Ops)
+        match ops {
+            Some(ops) => RunLength::Ops(ops),
+            None => RunLength::Time(DEFAULT_DURATION),
+        }
     }
 
-    pub fn divided(self, divisor: u32) -> RunLength {
+    fn divided(self, divisor: u32) -> RunLength {
         match self {
             RunLength::Ops(ops) => RunLength::Ops(ops / u64::from(divisor)),
             RunLength::Time(time) => RunLength::Time(time / divisor),
@@ -39,7 +43,8 @@ impl RunLength {
     /// Returns the length for the `nth` of `threads` threads. The first threads take the remainder.
     fn share(self, nth: u64, threads: u64) -> RunLength {
         match self {
-            RunLength::Ops(ops) => RunLength::Ops(ops / threads + u64::from(nth < ops % threads)),
+            RunLength::Ops(ops) if nth < ops % threads => RunLength::Ops(ops / threads + 1),
+            RunLength::Ops(ops) => RunLength::Ops(ops / threads),
             RunLength::Time(_) => self,
         }
     }
@@ -89,7 +94,8 @@ pub struct CacheCounts {
 impl CacheCounts {
     /// Returns the hit rate of the reads after `earlier`, if there were any.
     pub fn hit_rate_since(self, earlier: CacheCounts) -> Option<f64> {
-        let (hits, misses) = (self.hits - earlier.hits, self.misses - earlier.misses);
+        let hits = self.hits - earlier.hits;
+        let misses = self.misses - earlier.misses;
         let reads = hits + misses;
         if reads == 0 { None } else { Some(hits as f64 / reads as f64) }
     }
@@ -99,6 +105,7 @@ impl CacheCounts {
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     pub count: u64,
+    /// The description of the first failure.
     pub first: Option<String>,
 }
 
@@ -110,7 +117,9 @@ impl Failures {
 
     pub fn merge(&mut self, other: Failures) {
         self.count += other.count;
-        self.first = self.first.take().or(other.first);
+        if self.first.is_none() {
+            self.first = other.first;
+        }
     }
 }
 
@@ -146,13 +155,14 @@ pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measureme
     measured
 }
 
+/// Runs one phase: shares `length` among the workers, and shows the progress until all have ended.
 fn run_threads<W: Worker>(
     workers: &mut [W],
     phase: &str,
     length: RunLength,
     run: &WorkloadRun<'_>,
 ) -> Measurement {
-    run.begin(phase);
+    run.begin_phase(phase);
     let threads = workers.len() as u64;
     let begin = now();
     let done = &AtomicU64::new(0);
@@ -174,39 +184,50 @@ fn run_threads<W: Worker>(
         // With this sender alive, the channel would never close.
         drop(running);
         while all_ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            run.show(length.progress(done.load(Ordering::Relaxed), now() - begin));
+            run.show_progress(length.progress(done.load(Ordering::Relaxed), now() - begin));
         }
         handles
             .into_iter()
             .map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic)))
             .collect()
     });
+    combine(parts)
+}
 
+/// The measurement of one thread, with the instants at which it began and ended.
+struct ThreadResult {
+    begin: Instant,
+    end: Instant,
+    measured: Measurement,
+}
+
+/// Adds up the measurements of all threads.
+fn combine(parts: Vec<ThreadResult>) -> Measurement {
     // The threads ran side by side, so their times must not be added up.
-    let first_begin = parts.iter().map(|(begin, ..)| *begin).min();
-    let last_end = parts.iter().map(|(_, end, _)| *end).max();
+    let first_begin = parts.iter().map(|part| part.begin).min();
+    let last_end = parts.iter().map(|part| part.end).max();
     let elapsed = match (first_begin, last_end) {
         (Some(begin), Some(end)) => end - begin,
         _ => Duration::ZERO,
     };
+
     let mut sum = Measurement { elapsed, ..Default::default() };
-    for (.., part) in parts {
-        sum.ops += part.ops;
-        sum.failures.merge(part.failures);
+    for ThreadResult { measured, .. } in parts {
+        sum.ops += measured.ops;
+        sum.failures.merge(measured.failures);
         // Both have the same bounds, so everything fits.
-        let _ = sum.calls.add(part.calls);
+        let _ = sum.calls.add(measured.calls);
     }
     sum
 }
 
-/// Calls a worker for `length`, and counts the operations in `done`. Returns the start, the end and
-/// the measurement.
+/// Calls a worker for `length`, and counts the operations in `done`.
 fn run_thread<W: Worker>(
     worker: &mut W,
     length: RunLength,
     done: &AtomicU64,
     run: &WorkloadRun,
-) -> (Instant, Instant, Measurement) {
+) -> ThreadResult {
     let mut measured = Measurement::default();
     let mut sent = 0;
     let begin = now();
@@ -232,7 +253,12 @@ fn run_thread<W: Worker>(
             done.fetch_add(REPORT_EVERY, Ordering::Relaxed);
         }
     }
-    (begin, last, measured)
+    ThreadResult { begin, end: last, measured }
+}
+
+/// Returns true half of the time.
+pub fn flip_coin(rng: &mut Rng) -> bool {
+    rng.next_u64() >> 63 == 1
 }
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures by the wall clock")]

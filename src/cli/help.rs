@@ -12,10 +12,16 @@ use crate::repl;
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
 pub(super) fn first_screen() -> String {
     let width = repl::stdout_style().width;
-    let lines = FIRST_SCREEN
-        .lines()
-        .flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
-    lines.map(|line| line + "\n").collect()
+    let mut text = String::new();
+    for line in FIRST_SCREEN.lines() {
+        // The rows of the table wrap with a hanging indent.
+        let indent = if line.starts_with(' ') { 6 } else { 0 };
+        for part in fold(line, width, indent) {
+            text += &part;
+            text.push('\n');
+        }
+    }
+    text
 }
 
 /// Returns the help for a subcommand, falling back to a prompt command or a term.

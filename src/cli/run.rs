@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{Diagnostic, ErrorCode};
 
+use super::shared::SharedFlags;
 use super::{Cli, CliCommand, command, help};
 use crate::benchmark;
 use crate::command::render::{headline, json};
@@ -18,95 +19,130 @@ use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
 
-/// Runs the subcommand. The arguments must already be validated.
+/// Runs the subcommand, or a session if there is none. The arguments must already be validated.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     let Cli { action, commands, interactive, demo, no_pause, remove_prefix, shared } = cli;
-    let session = |input| shared.session(input, format);
-    let typed =
-        |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
-    let done = |()| SessionStatus::Done;
-    let run_session = |options: &SessionOptions| {
-        let engines: Vec<_> = shared.started.engine.iter().map(|choice| choice.0).collect();
-        match shared.connected.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
-            Some(url) if let Some(prefix) = &remove_prefix => {
-                repl::remove_prefix(&url, prefix, &shared.engine_settings(), options)
-            }
-            Some(url) => repl::run_connected(&url, &shared.engine_settings(), options),
-            None if engines.is_empty() => repl::run(options),
-            None => repl::run_engines(&engines, &shared.engine_settings(), options),
-        }
-    };
+    if let Some(action) = action {
+        return run_subcommand(action, &shared, format);
+    }
 
-    let Some(action) = action else {
-        let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
-        let status =
-            if demo { repl::demo(None, !no_pause, &options)? } else { run_session(&options)? };
-        return Ok(status);
-    };
+    let input = if interactive { LineSource::Prompt } else { commands_or_stdin(commands) };
+    let options = shared.session(input, format);
+    if demo {
+        return Ok(repl::demo(None, !no_pause, &options)?);
+    }
+    if let Some(prefix) = &remove_prefix
+        && let Some(url) = shared.connection.url()
+    {
+        return Ok(repl::remove_prefix(&url, prefix, &shared.engine_settings(), &options)?);
+    }
+    Ok(run_session(&shared, &options)?)
+}
 
-    Ok(match action {
+fn run_subcommand(
+    action: CliCommand,
+    shared: &SharedFlags,
+    format: OutputFormat,
+) -> anyhow::Result<SessionStatus> {
+    let options = |input| shared.session(input, format);
+    let status = match action {
         CliCommand::Run { file, demo: true, no_pause, .. } => {
-            repl::demo(None, !no_pause, &session(LineSource::File(file)))?
+            repl::demo(None, !no_pause, &options(LineSource::File(file)))?
         }
-        CliCommand::Run { file, .. } if file.as_os_str() == "-" => {
-            run_session(&session(LineSource::Piped))?
+        CliCommand::Run { file, .. } => {
+            let is_stdin = file.as_os_str() == "-";
+            let input = if is_stdin { LineSource::Piped } else { LineSource::File(file) };
+            run_session(shared, &options(input))?
         }
-        CliCommand::Run { file, .. } => run_session(&session(LineSource::File(file)))?,
-        CliCommand::Demo { chapter, no_pause, .. } => repl::demo(chapter, !no_pause, &typed(None))?,
+        CliCommand::Demo { chapter, no_pause, .. } => {
+            repl::demo(chapter, !no_pause, &options(LineSource::Standard))?
+        }
         CliCommand::Lesson { name, answer, .. } => {
-            repl::lesson(name.as_deref(), answer.as_deref(), &typed(None))?
+            repl::lesson(name.as_deref(), answer.as_deref(), &options(LineSource::Standard))?
         }
         CliCommand::Ui { script, port, no_open, .. } => {
             let input = match script {
                 Some(path) => LineSource::File(path),
                 None => LineSource::Text(String::new()),
             };
-            repl::run_ui(&session(input), port.unwrap_or(0), !no_open)?
+            repl::run_ui(&options(input), port.unwrap_or(0), !no_open)?
         }
+        // A real engine is measured by the prompt's `benchmark` command.
         CliCommand::Benchmark { flags, .. } if shared.is_real() => {
-            let ops = flags.ops.map_or_else(String::new, |ops| ops.to_string());
-            run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
+            let ops = flags.ops.map(|ops| ops.to_string()).unwrap_or_default();
+            run_session(shared, &options(LineSource::Text(format!("benchmark {ops}"))))?
         }
-        CliCommand::Benchmark {
-            flags: flags @ benchmark::Flags { curve: Some(curve), .. },
-            ..
-        } => {
-            repl::run_curve(curve, &shared.benchmark(&flags), shared.save.value.as_deref(), format)?
+        CliCommand::Benchmark { flags, .. } => {
+            let settings = shared.benchmark(&flags);
+            let save = shared.save.value.as_deref();
+            match flags.curve {
+                Some(curve) => repl::run_curve(curve, &settings, save, format)?,
+                None => benchmark(&settings),
+            }
         }
-        CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
-        CliCommand::Node { flags, .. } => node::run(&shared.node(flags)).map(done)?,
-        CliCommand::Client { flags, .. } => repl::run_connected(
-            &EngineUrl::from_peers(&flags.peers),
-            &shared.engine_settings(),
-            &typed(flags.commands),
-        )?,
+        CliCommand::Node { flags, .. } => {
+            node::run(&shared.node(flags))?;
+            SessionStatus::Done
+        }
+        CliCommand::Client { flags, .. } => {
+            let url = EngineUrl::from_peers(&flags.peers);
+            let input = commands_or_stdin(flags.commands);
+            repl::run_connected(&url, &shared.engine_settings(), &options(input))?
+        }
         CliCommand::Balance { nodes, vnodes, replicas, .. } => {
             repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?
         }
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command(), "kvsim", &mut script);
-            print(&script).map(done)?
+            print(&script)?
         }
-        CliCommand::Guide { page: Some(page) } => {
-            // A Markdown viewer hides comments, but a pager would show them.
-            let paragraphs =
-                page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
-            let markdown: String = paragraphs.collect();
-            let text = if io::stdout().is_terminal() { indent_code(&markdown) } else { markdown };
-            show_in_pager(text.as_bytes(), "less", &[]).map(done)?
-        }
-        CliCommand::Guide { page: None } => print(guide::contents().as_bytes()).map(done)?,
-        CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes()).map(done)?,
-        CliCommand::Man { command: name } => {
-            let mut program = command();
-            program.build();
-            let subject = name.and_then(|name| program.find_subcommand(name)).unwrap_or(&program);
-            let mut page = Vec::new();
-            clap_mangen::Man::new(subject.clone()).render(&mut page)?;
-            show_in_pager(&page, "man", &["-l", "-"]).map(done)?
-        }
-    })
+        CliCommand::Guide { page: Some(page) } => show_guide_page(page)?,
+        CliCommand::Guide { page: None } => print(guide::contents().as_bytes())?,
+        CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes())?,
+        CliCommand::Man { command } => show_man_page(command)?,
+    };
+    Ok(status)
+}
+
+/// Returns the text of `-c` as the input, or standard input if there is none.
+fn commands_or_stdin(commands: Option<String>) -> LineSource {
+    match commands {
+        Some(text) => LineSource::Text(text),
+        None => LineSource::Standard,
+    }
+}
+
+/// Runs a session on the cluster of `--connect` or `--engine`, or else on a simulated one.
+fn run_session(shared: &SharedFlags, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+    if let Some(url) = shared.connection.url() {
+        return repl::run_connected(&url, &shared.engine_settings(), options);
+    }
+    let engines: Vec<_> = shared.engines.engine.iter().map(|choice| choice.0).collect();
+    if engines.is_empty() {
+        repl::run(options)
+    } else {
+        repl::run_engines(&engines, &shared.engine_settings(), options)
+    }
+}
+
+fn show_guide_page(page: &str) -> io::Result<SessionStatus> {
+    // A Markdown viewer hides comments, but a pager would show them.
+    let paragraphs = page.split_inclusive("\n\n");
+    let markdown: String = paragraphs.filter(|paragraph| !paragraph.starts_with("<!--")).collect();
+    let text = if io::stdout().is_terminal() { indent_code(&markdown) } else { markdown };
+    show_in_pager(text.as_bytes(), "less", &[])
+}
+
+/// Shows the man page of a subcommand, or that of the program.
+fn show_man_page(subcommand: Option<String>) -> io::Result<SessionStatus> {
+    let mut program = command();
+    program.build();
+    let subject = subcommand.and_then(|name| program.find_subcommand(name)).unwrap_or(&program);
+
+    let mut page = Vec::new();
+    clap_mangen::Man::new(subject.clone()).render(&mut page)?;
+    show_in_pager(&page, "man", &["-l", "-"])
 }
 
 fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
@@ -114,15 +150,13 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let stop = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stop);
     let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
+
     let mut out = repl::with_escape_codes(io::stdout());
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {
         Ok(succeeded) => SessionStatus::from_success(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
-            let _ = io::stderr().write_all(&json::failure(
-                Some("benchmark"),
-                &error.diagnostic(),
-                None,
-            ));
+            let object = json::failure(Some("benchmark"), &error.diagnostic(), None);
+            let _ = io::stderr().write_all(&object);
             SessionStatus::Failed
         }
         Err(error) => print_error(&error.into(), OutputFormat::Text),
@@ -176,73 +210,95 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
         Some(rest) => format!("error[KV-E401]: {rest}"),
         None => text,
     };
-    for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
-        if !line.starts_with("For more information, ") {
-            eprint_line(&line.replacen("  tip: ", "hint: ", 1));
-        } else if !text.contains("  tip: ") {
-            eprint_line("hint: `--help` lists the arguments");
+    let has_tip = text.contains("  tip: ");
+    for line in text.lines() {
+        if line.is_empty() || line.starts_with("Usage: ") {
+            continue;
         }
+        if line.starts_with("For more information, ") {
+            if !has_tip {
+                eprint_line("hint: `--help` lists the arguments");
+            }
+            continue;
+        }
+        eprint_line(&line.replacen("  tip: ", "hint: ", 1));
     }
     SessionStatus::WrongArguments
 }
 
 /// Redacts URL credentials, because clap echoes misplaced arguments in its errors.
 fn without_passwords(text: &str) -> String {
-    let hide = |word: &str| match word.split_once("://").zip(word.rsplit_once('@')) {
-        Some(((scheme, _), (_, host))) => format!("{scheme}://***@{host}"),
-        None => word.to_owned(),
-    };
-    text.split_inclusive(char::is_whitespace).map(hide).collect()
+    let mut redacted = String::new();
+    for word in text.split_inclusive(char::is_whitespace) {
+        if let Some((scheme, _)) = word.split_once("://")
+            && let Some((_, host)) = word.rsplit_once('@')
+        {
+            redacted += &format!("{scheme}://***@{host}");
+        } else {
+            redacted += word;
+        }
+    }
+    redacted
 }
 
 /// Drops the fences of Markdown code blocks, and indents the code instead, as far as 80 columns
 /// allow.
 fn indent_code(markdown: &str) -> String {
     let mut text = String::new();
+    // The lines of the code block that is open, if any.
     let mut block: Option<Vec<&str>> = None;
     for line in markdown.split_inclusive('\n') {
-        match (&mut block, line.starts_with("```")) {
-            (None, false) => text += line,
-            (None, true) => block = Some(Vec::new()),
-            (Some(code), false) => code.push(line),
-            (Some(code), true) => {
-                let room = 80_usize.saturating_sub(widest(code.iter().map(|line| line.trim_end())));
-                let indent = " ".repeat(room.min(4));
-                for line in code {
-                    text.extend([if line.trim().is_empty() { "" } else { &indent }, line]);
-                }
-                block = None;
+        if line.starts_with("```") {
+            match block.take() {
+                Some(code) => push_indented(&mut text, &code),
+                None => block = Some(Vec::new()),
             }
+        } else if let Some(code) = &mut block {
+            code.push(line);
+        } else {
+            text += line;
         }
     }
     text
 }
 
+fn push_indented(text: &mut String, code: &[&str]) {
+    let width = widest(code.iter().map(|line| line.trim_end()));
+    let indent = " ".repeat(80_usize.saturating_sub(width).min(4));
+    for line in code {
+        if !line.trim().is_empty() {
+            text.push_str(&indent);
+        }
+        text.push_str(line);
+    }
+}
+
 /// Shows a page in `pager`. Prints it if there is no terminal, or if the pager fails.
-fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<()> {
+fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<SessionStatus> {
     if !io::stdout().is_terminal() {
         return print(page);
     }
-    let started = process::Command::new(pager)
+    let child = process::Command::new(pager)
         .args(arguments)
         .stdin(Stdio::piped())
         .stderr(Stdio::null())
         .spawn();
-    let Ok(mut pager) = started else { return print(page) };
+    let Ok(mut pager) = child else { return print(page) };
 
     if let Some(mut input) = pager.stdin.take() {
         // The write fails if the user quits before the end of the page.
         let _ = input.write_all(page);
     }
-    if pager.wait().is_ok_and(|status| status.success()) { Ok(()) } else { print(page) }
+    let has_succeeded = pager.wait().is_ok_and(|status| status.success());
+    if has_succeeded { Ok(SessionStatus::Done) } else { print(page) }
 }
 
 /// Writes to standard output, ignoring a broken pipe.
-fn print(bytes: &[u8]) -> io::Result<()> {
+fn print(bytes: &[u8]) -> io::Result<SessionStatus> {
     let written = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush());
     match written {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        other => other,
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(SessionStatus::Done),
     }
 }
 

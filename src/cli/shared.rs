@@ -15,7 +15,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use crate::benchmark;
 use crate::command::cluster_flags::{ClusterFlags, SHARED};
 use crate::command::{grammar, paths, settings, units};
-use crate::engine::{EngineKind, EngineSettings};
+use crate::engine::{EngineKind, EngineSettings, EngineUrl};
 use crate::repl::{LineSource, OutputFormat, SessionOptions};
 use crate::server::node;
 
@@ -44,10 +44,10 @@ pub(super) struct SharedFlags {
     pub(super) save: SaveFlag,
 
     #[command(flatten)]
-    pub(super) started: EngineFlags,
+    pub(super) engines: EngineFlags,
 
     #[command(flatten)]
-    pub(super) connected: ConnectFlags,
+    pub(super) connection: ConnectFlags,
 }
 
 /// The flags for a node's data.
@@ -224,23 +224,30 @@ pub(super) struct SaveFlag {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EngineChoice(pub(super) Option<EngineKind>);
 
+impl ConnectFlags {
+    /// Returns the URL of `--connect`. An invalid one has been rejected with the other arguments.
+    pub(super) fn url(&self) -> Option<EngineUrl> {
+        EngineUrl::parse(self.connect.as_deref()?).ok()
+    }
+}
+
 impl SharedFlags {
     pub(super) fn config(&self) -> ClusterConfig {
         let SharedFlags { storage, request, cluster, .. } = self;
-        let usual = ClusterConfig::default();
+        let defaults = ClusterConfig::default();
         ClusterConfig {
             // `--nodes` is an option of the session: a data directory may have nodes already.
-            nodes: usual.nodes,
-            cache_entries: storage.cache_entries.value.unwrap_or(usual.cache_entries),
-            sync: storage.sync.value.unwrap_or(usual.sync),
-            max_value: storage.max_value.unwrap_or(usual.max_value),
+            nodes: defaults.nodes,
+            cache_entries: storage.cache_entries.value.unwrap_or(defaults.cache_entries),
+            sync: storage.sync.value.unwrap_or(defaults.sync),
+            max_value: storage.max_value.unwrap_or(defaults.max_value),
             recover_prefix: storage.recover.is_some(),
             levels: Levels {
                 read: request.read.or(request.consistency).unwrap_or_default(),
                 write: request.write.or(request.consistency).unwrap_or_default(),
             },
-            timeout: request.timeout.unwrap_or(usual.timeout),
-            ..cluster.config(usual)
+            timeout: request.timeout.unwrap_or(defaults.timeout),
+            ..cluster.config(defaults)
         }
     }
 
@@ -252,19 +259,25 @@ impl SharedFlags {
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
         let is_prompt = matches!(input, LineSource::Standard | LineSource::Prompt);
-        let from_environment = std::env::var_os("KVSIM_DATA_DIR")
-            .filter(|name| !name.is_empty())
-            .map(|name| expanded(name.into()));
-        let ignores_environment = !is_prompt
-            && from_environment.is_some()
-            && self.directory(None) != self.directory(from_environment.clone());
+        let from_environment = match std::env::var_os("KVSIM_DATA_DIR") {
+            Some(path) if !path.is_empty() => Some(expanded(path.into())),
+            _ => None,
+        };
+        let has_storage_flag = self.storage.ephemeral.value || self.storage.data_dir.is_some();
+        let ignores_environment = !is_prompt && from_environment.is_some() && !has_storage_flag;
         let default =
             if is_prompt { Some(from_environment.unwrap_or("./kvsim-data".into())) } else { None };
 
-        let sync = self.storage.sync.value.map(|_| SettingName::Sync);
-        let cache_entries = self.storage.cache_entries.value.map(|_| SettingName::CacheEntries);
+        let mut set_by_flags = Vec::new();
+        if self.storage.sync.value.is_some() {
+            set_by_flags.push(SettingName::Sync);
+        }
+        if self.storage.cache_entries.value.is_some() {
+            set_by_flags.push(SettingName::CacheEntries);
+        }
+
         SessionOptions {
-            set_by_flags: sync.into_iter().chain(cache_entries).collect(),
+            set_by_flags,
             config: self.config(),
             test_options: Default::default(),
             replicas: self.cluster.replicas.value,
@@ -283,7 +296,7 @@ impl SharedFlags {
 
     /// Returns true if `--engine` or `--connect` was given.
     pub(super) fn is_real(&self) -> bool {
-        !self.started.engine.is_empty() || self.connected.connect.is_some()
+        !self.engines.engine.is_empty() || self.connection.connect.is_some()
     }
 
     pub(super) fn engine_settings(&self) -> EngineSettings {
@@ -293,8 +306,8 @@ impl SharedFlags {
             read: self.request.read.or(self.request.consistency),
             write: self.request.write.or(self.request.consistency),
             timeout: self.config().timeout,
-            options: self.started.set.clone(),
-            room: self.connected.room,
+            options: self.engines.set.clone(),
+            room: self.connection.room,
         }
     }
 
@@ -357,13 +370,14 @@ fn level() -> impl TypedValueParser<Value = Level> {
 fn engine() -> impl TypedValueParser<Value = EngineChoice> {
     let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
     PossibleValuesParser::new(names)
-        .map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|it| it.name() == name)))
+        .map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|kind| kind.name() == name)))
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) =
-        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("expected NAME=VALUE"),
+    }
 }
 
 fn room(text: &str) -> Result<u64, String> {
@@ -371,7 +385,8 @@ fn room(text: &str) -> Result<u64, String> {
 }
 
 fn max_value(text: &str) -> Result<usize, String> {
-    let size = units::size(text).filter(|size| (1..=MAX_VALUE_CAP as u64).contains(size));
-    size.map(|size| size as usize)
-        .ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
+    match units::size(text) {
+        Some(size) if (1..=MAX_VALUE_CAP as u64).contains(&size) => Ok(size as usize),
+        _ => Err(format!("expected {}, at most 16MiB", units::SIZE_FORM)),
+    }
 }

@@ -20,21 +20,26 @@ use crate::command::cluster_flags::{NodesFlag, ReplicasFlag, SeedFlag};
 /// subcommand's flags.
 ///
 /// Returns the subcommand's name if only shared flags precede it.
-pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -> Option<String> {
+pub(super) fn move_subcommand_first(
+    program: &Command,
+    arguments: &mut [OsString],
+) -> Option<String> {
     let shared = flags_of(&[SharedFlags::augment_args]);
-    let mut at = 1;
+    let mut index = 1;
     loop {
-        let word = typed.get(at)?.to_string_lossy();
+        let word = arguments.get(index)?.to_string_lossy();
         if let Some(subcommand) = program.find_subcommand(&*word) {
-            typed[1..=at].rotate_right(1);
+            arguments[1..=index].rotate_right(1);
             return Some(subcommand.get_name().to_owned());
         }
+
+        // Skip a shared flag and its value. Any other word ends the search.
         let (name, is_joined) = match word.split_once('=') {
             Some((name, _)) => (name, true),
             None => (&*word, false),
         };
         let takes_next_word = find(&shared, name)?.get_action().takes_values() && !is_joined;
-        at += if takes_next_word { 2 } else { 1 };
+        index += if takes_next_word { 2 } else { 1 };
     }
 }
 
@@ -45,39 +50,43 @@ pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<S
         return None;
     }
     let flag = error.get(ContextKind::InvalidArg)?.to_string();
-    find(&flags_of(&[SharedFlags::augment_args]), &flag)?;
-    Some(format!("`{subcommand}` does not take `{flag}`"))
+    let is_shared = find(&flags_of(&[SharedFlags::augment_args]), &flag).is_some();
+    if is_shared { Some(format!("`{subcommand}` does not take `{flag}`")) } else { None }
 }
 
 /// Returns an error message if a flag was given that `--demo`, `--engine` or `--connect` would
 /// ignore.
 ///
-/// `given` has the arguments of the subcommand, or those of the program if there is none.
-pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Option<String> {
+/// `matches` has the arguments of the subcommand, or those of the program if there is none.
+pub(super) fn ignored_flag(subcommand: Option<&str>, matches: &ArgMatches) -> Option<String> {
     // A default value does not count as given.
     let is_given = |id: &str| {
-        given.ids().any(|it| it == id) && given.value_source(id) == Some(ValueSource::CommandLine)
+        matches.ids().any(|present| present == id)
+            && matches.value_source(id) == Some(ValueSource::CommandLine)
     };
+
+    // Find the mode, and the groups of flags that it accepts.
     let (mode, groups): (&str, &[&[FlagGroup]]) = match subcommand {
         None if is_given("demo") => ("--demo", &[DEMO]),
         Some("run") if is_given("demo") => ("run --demo", &[DEMO, &[TrustFlag::augment_args]]),
-        Some("benchmark") if is_given("engine") => ("benchmark --engine", &[STARTED]),
-        Some("benchmark") if is_given("connect") => ("benchmark --connect", &[CONNECTED]),
-        _ if is_given("engine") => {
-            ("--engine", &[STARTED, SESSION, &[EphemeralFlag::augment_args]])
-        }
-        _ if is_given("connect") => ("--connect", &[CONNECTED, SESSION]),
+        Some("benchmark") if is_given("engine") => ("benchmark --engine", &[ENGINE]),
+        Some("benchmark") if is_given("connect") => ("benchmark --connect", &[CONNECT]),
+        _ if is_given("engine") => ("--engine", &[ENGINE, SESSION, &[EphemeralFlag::augment_args]]),
+        _ if is_given("connect") => ("--connect", &[CONNECT, SESSION]),
         _ => return None,
     };
 
-    let taken = flags_of(&groups.concat());
-    // Real engines run fixed workloads, so --ops is the only benchmark flag that applies.
-    let is_taken = |flag: &Arg| {
-        flag.get_id() == "ops" || taken.get_arguments().any(|it| it.get_id() == flag.get_id())
+    let accepted_flags = flags_of(&groups.concat());
+    let is_accepted = |id: &str| {
+        // Real engines run fixed workloads, so `--ops` is the only benchmark flag that applies.
+        id == "ops" || accepted_flags.get_arguments().any(|flag| flag.get_id() == id)
     };
-    let all = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
-    let ignored =
-        all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
+    let all_flags = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
+    let ignored = all_flags.get_arguments().find(|flag| {
+        let id = flag.get_id().as_str();
+        is_given(id) && !is_accepted(id)
+    })?;
+
     let name = match ignored.get_long() {
         Some(name) => format!("`--{name}`"),
         None => "a WORKLOAD".to_owned(),
@@ -88,6 +97,7 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Opti
 /// Adds the flags of one group to a command.
 type FlagGroup = fn(Command) -> Command;
 
+/// Returns a command that has only the flags of `groups`.
 fn flags_of(groups: &[FlagGroup]) -> Command {
     groups.iter().fold(Command::new("flags"), |command, add| add(command))
 }
@@ -101,14 +111,16 @@ fn find<'a>(flags: &'a Command, name: &str) -> Option<&'a Arg> {
 /// The flags that `--demo` accepts. Each chapter configures its own cluster.
 const DEMO: &[FlagGroup] = &[SeedFlag::augment_args, SaveFlag::augment_args];
 /// The flags that `--engine` accepts.
-const STARTED: &[FlagGroup] = &[
+const ENGINE: &[FlagGroup] = &[
     EngineFlags::augment_args,
     NodesFlag::augment_args,
     ReplicasFlag::augment_args,
     RequestFlags::augment_args,
     FormatFlag::augment_args,
 ];
-const CONNECTED: &[FlagGroup] =
+/// The flags that `--connect` accepts.
+const CONNECT: &[FlagGroup] =
     &[ConnectFlags::augment_args, RequestFlags::augment_args, FormatFlag::augment_args];
+/// The flags that `--engine` and `--connect` also accept, except in a benchmark.
 const SESSION: &[FlagGroup] =
     &[BailFlag::augment_args, TrustFlag::augment_args, SaveFlag::augment_args];

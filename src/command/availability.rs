@@ -24,22 +24,25 @@ impl RealCluster {
     /// Other errors are unchanged. A backend that knows a more specific reason reports it as
     /// [`Error::External`].
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
-        let alternative = self.alternative(parsed.spec);
-        let (what, on, instead) = match self {
+        if !matches!(error.cluster_error(), Some(Error::Unsupported { .. })) {
+            return error;
+        }
+
+        let mut hint = self.alternative(parsed.spec);
+        let message = match self {
             // Nodes refuse a transaction only if they do not form a cluster.
-            RealCluster::Nodes if matches!(parsed.spec.need, Need::Transactions) => {
-                let instead = "form a cluster with `--join` (see `kvsim guide nodes`)";
-                ("a transaction".to_owned(), "independent nodes", Some(instead))
+            RealCluster::Nodes if parsed.spec.need == Need::Transactions => {
+                hint = Some("form a cluster with `--join` (see `kvsim guide nodes`)");
+                "a transaction is not available on independent nodes".to_owned()
             }
-            RealCluster::Nodes => (format!("`{}`", parsed.spec.name), "live nodes", alternative),
-            RealCluster::Engine(name) => (refused_form(parsed), name, alternative),
+            RealCluster::Nodes => format!("`{}` is not available on live nodes", parsed.spec.name),
+            RealCluster::Engine(engine) => {
+                format!("{} is not available on {engine}", refused_form(parsed))
+            }
         };
-        match (error.cluster_error(), instead) {
-            (Some(Error::Unsupported { .. }), Some(instead)) => {
-                let message = format!("{what} is not available on {on}");
-                Diagnostic::new(ErrorCode::Unsupported, message).hint(instead).into()
-            }
-            _ => error,
+        match hint {
+            Some(hint) => Diagnostic::new(ErrorCode::Unsupported, message).hint(hint).into(),
+            None => error,
         }
     }
 

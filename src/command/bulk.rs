@@ -52,7 +52,7 @@ pub(super) fn fill(
     }
 
     let keys = keys as u64;
-    let refused =
+    let put_error =
         |FailedPut { number, last_sent, cause }| CommandError::Fill { number, last_sent, cause };
     let mut puts = PutWindow::new();
     for number in 1..=keys {
@@ -61,17 +61,17 @@ pub(super) fn fill(
         }
         let key = format!("key{number}");
         let value = format!("value{number}");
-        puts.put(backend, number, key.as_bytes(), value.as_bytes(), options).map_err(refused)?;
+        puts.put(backend, number, key.as_bytes(), value.as_bytes(), options).map_err(put_error)?;
         if number.is_multiple_of(KEYS_PER_REPORT) {
             progress(Milestone::Filled(number, keys));
         }
     }
 
-    puts.finish(backend).map_err(refused)?;
-    if puts.count < keys {
+    puts.finish(backend).map_err(put_error)?;
+    if puts.acknowledged < keys {
         return Err(CommandError::Stopped {
             command: "fill",
-            holds: format!(" after {}", counted(puts.count, "key")),
+            detail: format!(" after {}", counted(puts.acknowledged, "key")),
         });
     }
     Ok(Response::Filled { keys, took: puts.took, prefix: String::new() })
@@ -87,13 +87,16 @@ pub(super) fn load(
     options: &RequestOptions,
     progress: ProgressFn<'_>,
 ) -> Result<LoadReport, CommandError> {
-    let name = shown_name(path);
-    let failure = |FileProblem { problem, remedy }, keys: u64| match keys {
-        0 => CommandError::file(&name, &problem, "nothing was loaded", remedy),
-        _ => CommandError::file(&name, &problem, &format!("only {}", keys_loaded(keys)), remedy),
+    let file_name = shown_name(path);
+    let file_error = |FileProblem { problem, remedy }, keys: u64| {
+        let consequence = match keys {
+            0 => "nothing was loaded".to_owned(),
+            _ => format!("only {}", keys_loaded(keys)),
+        };
+        CommandError::file(&file_name, &problem, &consequence, remedy)
     };
-    let refused = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
-        path: name.clone(),
+    let put_error = |FailedPut { number, last_sent, cause }, keys: u64| CommandError::Load {
+        path: file_name.clone(),
         line: number,
         keys,
         last_sent,
@@ -101,9 +104,9 @@ pub(super) fn load(
     };
 
     let mut file = open(path, open_input, layout, backend.max_value())
-        .map_err(|problem| failure(problem, 0))?;
+        .map_err(|problem| file_error(problem, 0))?;
     let mut puts = PutWindow::new();
-    let mut lines = 0;
+    let mut last_line = 0;
     let mut next_report = LINES_PER_REPORT;
     let end = loop {
         if backend.must_stop() {
@@ -117,13 +120,13 @@ pub(super) fn load(
 
         let options = RequestOptions { ttl: ttl.map(Into::into), ..options.clone() };
         puts.put(backend, line, &key, &value, &options)
-            .map_err(|failed| refused(failed, puts.written_keys()))?;
-        lines = file.input().number;
+            .map_err(|failed| put_error(failed, puts.written_keys()))?;
+        last_line = file.input().line_number;
 
-        if puts.count >= next_report {
+        if puts.acknowledged >= next_report {
             next_report += LINES_PER_REPORT;
             progress(Milestone::Loaded {
-                records: puts.count,
+                records: puts.acknowledged,
                 read: file.input().bytes_read,
                 size: file.input().size,
             });
@@ -131,23 +134,23 @@ pub(super) fn load(
     };
 
     // Wait for the puts in flight even after a problem, so that the count of keys is exact.
-    puts.finish(backend).map_err(|failed| refused(failed, puts.written_keys()))?;
+    puts.finish(backend).map_err(|failed| put_error(failed, puts.written_keys()))?;
     let keys = puts.written_keys();
     match end {
         LoadEnd::Complete => {}
-        LoadEnd::Failed(problem) => return Err(failure(problem, keys)),
+        LoadEnd::Failed(problem) => return Err(file_error(problem, keys)),
         LoadEnd::Stopped => {
-            let holds = match keys {
+            let detail = match keys {
                 0 => " before it loaded a key".to_owned(),
-                _ => format!(" after line {lines} ({})", keys_loaded(keys)),
+                _ => format!(" after line {last_line} ({})", keys_loaded(keys)),
             };
-            return Err(CommandError::Stopped { command: "load", holds });
+            return Err(CommandError::Stopped { command: "load", detail });
         }
     }
 
     let mut report = LoadReport {
         keys,
-        lines: puts.count,
+        lines: puts.acknowledged,
         ttls: puts.ttls,
         bytes: file.input().bytes_read,
         took: puts.took,
@@ -174,6 +177,7 @@ enum LoadEnd {
     Failed(FileProblem),
 }
 
+/// Opens a file with the reader for its format.
 fn open(
     path: &Path,
     open_input: OpenFn<'_>,
@@ -190,7 +194,7 @@ fn open(
     })
 }
 
-/// Returns the record of a key, or else what the format cannot represent.
+/// Formats one key for a dump. An error names the part that the format cannot represent.
 fn format_record(
     format: Option<FileFormat>,
     key: &[u8],
@@ -218,46 +222,43 @@ pub(super) fn dump(
     options: &RequestOptions,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    let name = shown_name(path);
-    let failure =
-        |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
-    let unwritable = |error: io::Error| match error.kind() {
-        ErrorKind::AlreadyExists => failure("the file already exists", "choose another name"),
-        ErrorKind::NotFound => failure("its directory does not exist", "check the path"),
-        _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
+    let file_name = shown_name(path);
+    let file_error = |problem: &str, remedy| {
+        CommandError::file(&file_name, problem, "no file was written", remedy)
+    };
+    let write_error = |error: io::Error| match error.kind() {
+        ErrorKind::AlreadyExists => file_error("the file already exists", "choose another name"),
+        ErrorKind::NotFound => file_error("its directory does not exist", "check the path"),
+        _ => file_error(&error.to_string(), "check the name, the permissions and the free space"),
     };
 
     if format.is_none()
         && let Some(remedy) = unsupported_format_hint(path)
     {
-        return Err(failure("kvsim cannot write this format", remedy));
+        return Err(file_error("kvsim cannot write this format", remedy));
     }
 
     // Fail early. The final rename checks again.
     let is_stream = paths::is_stream(path);
     if !is_stream && path.symlink_metadata().is_ok() {
-        return Err(unwritable(ErrorKind::AlreadyExists.into()));
+        return Err(write_error(ErrorKind::AlreadyExists.into()));
     }
 
+    // List the keys. The scan skips the nodes that are down.
     let Scanned { found, skipped } = backend.scan()?;
-    if lacks_a_range(backend, &skipped, options) {
+    if has_unreadable_range(backend, &skipped, options) {
         let problem = format!("some keys have too few replicas without {}", list(&skipped));
-        let weakest = RequestOptions { level: Some(Level::One), ..options.clone() };
-        let remedy = if lacks_a_range(backend, &skipped, &weakest) {
-            "restart the nodes that are down, because some keys have no other replica"
-        } else {
-            "restart the nodes that are down, or add `--consistency one` and risk missing keys"
-        };
-        return Err(failure(&problem, remedy));
+        let remedy = unreadable_range_hint(backend, &skipped, options);
+        return Err(file_error(&problem, remedy));
     }
     let notes = skipped_note(&skipped);
 
     if is_stream {
         // Buffer the output, because a pipe reader could not detect a truncated dump.
         let mut lines = Vec::new();
-        let size = write_lines(backend, found, &name, format, options, progress, |line| {
+        let size = write_lines(backend, found, &file_name, format, options, progress, |line| {
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
-                return Err(failure(
+                return Err(file_error(
                     "a dump to standard output is limited to 1 GiB",
                     "dump to a file instead",
                 ));
@@ -268,15 +269,15 @@ pub(super) fn dump(
         return Ok(Response::Dumped { size, lines: Some(lines), notes });
     }
 
-    let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
-    let size = write_lines(backend, found, &name, format, options, progress, |line| {
-        file.write_all(line).map_err(unwritable)
+    let mut file = BufWriter::new(files::temporary_beside(path).map_err(write_error)?);
+    let size = write_lines(backend, found, &file_name, format, options, progress, |line| {
+        file.write_all(line).map_err(write_error)
     })?;
 
     // Fsync before renaming, or a power loss could leave a partial dump at `path`.
-    let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
-    file.as_file().sync_all().map_err(unwritable)?;
-    file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
+    let file = file.into_inner().map_err(|error| write_error(error.into_error()))?;
+    file.as_file().sync_all().map_err(write_error)?;
+    file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
     files::sync_name(path)?;
     Ok(Response::Dumped { size, lines: None, notes })
 }
@@ -294,11 +295,11 @@ fn unsupported_format_hint(path: &Path) -> Option<&'static str> {
     }
 }
 
-/// Reads each of `keys`, and passes its line to `write`.
+/// Passes the header of the format to `write`, and then the line of each key that has a value.
 fn write_lines(
     backend: &mut impl Backend,
     keys: Vec<Vec<u8>>,
-    name: &str,
+    file_name: &str,
     format: Option<FileFormat>,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
@@ -321,7 +322,7 @@ fn write_lines(
             let problem =
                 format!("this format cannot hold the {what} of '{}'", escape::abbreviated(&key));
             CommandError::file(
-                name,
+                file_name,
                 &problem,
                 "no file was written",
                 "dump to a .tsv file, without `--as`",
@@ -341,7 +342,7 @@ fn write_lines(
 /// Reads every key as [`dump`] does, but writes no file.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     let Ok(Scanned { found, skipped }) = backend.scan() else { return };
-    if lacks_a_range(backend, &skipped, options) {
+    if has_unreadable_range(backend, &skipped, options) {
         return;
     }
     // The original dump has reported any error.
@@ -364,7 +365,7 @@ fn read_keys(
         if backend.must_stop() {
             return Err(CommandError::Stopped {
                 command: "dump",
-                holds: ", so no file was written".to_owned(),
+                detail: ", so no file was written".to_owned(),
             });
         }
 
@@ -390,20 +391,38 @@ fn read_keys(
 
 /// Returns true if some range has too few live replicas for a read. The scan could then silently
 /// miss acknowledged keys.
-fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &RequestOptions) -> bool {
+fn has_unreadable_range(
+    backend: &mut impl Backend,
+    skipped: &[String],
+    options: &RequestOptions,
+) -> bool {
     if skipped.is_empty() {
         return false;
     }
 
     // Without the levels or the ring, assume the worst.
     let Ok(administration) = backend.administration() else { return true };
-    let usual = administration.default_levels();
-    let level = options.level.unwrap_or(usual.read);
+    let level = options.level.unwrap_or(administration.default_levels().read);
     let Ok(inspection) = backend.inspection() else { return true };
     inspection.ring_report().tokens.iter().any(|token| {
-        let up = token.replicas.iter().filter(|node| !skipped.contains(node));
-        up.count() < level.need(token.replicas.len())
+        let live_replicas = token.replicas.iter().filter(|name| !skipped.contains(name)).count();
+        live_replicas < level.need(token.replicas.len())
     })
+}
+
+/// Returns the hint for an unreadable range. It offers a lower consistency level only if that
+/// would help.
+fn unreadable_range_hint(
+    backend: &mut impl Backend,
+    skipped: &[String],
+    options: &RequestOptions,
+) -> &'static str {
+    let weakest = RequestOptions { level: Some(Level::One), ..options.clone() };
+    if has_unreadable_range(backend, skipped, &weakest) {
+        "restart the nodes that are down, because some keys have no other replica"
+    } else {
+        "restart the nodes that are down, or add `--consistency one` and risk missing keys"
+    }
 }
 
 /// Returns a note that keys held only by the `skipped` nodes are missing.

@@ -9,7 +9,7 @@ use kvsim_sim::cluster::{Capacity, ClusterConfig, ServiceTime};
 use super::numbers::duration_literal;
 use super::units;
 
-/// The values that were given.
+/// The capacity flags. Each is `None` unless it was given.
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
 #[command(next_help_heading = HEADING)]
 pub struct CapacityFlags {
@@ -54,23 +54,32 @@ pub struct HedgeFlag {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct DelayOrOff(pub(super) Option<Duration>);
 
+impl DelayOrOff {
+    /// Returns the value as [`delay`] parses it.
+    fn literal(self) -> String {
+        match self.0 {
+            Some(delay) => duration_literal(delay),
+            None => "off".to_owned(),
+        }
+    }
+}
+
 impl CapacityFlags {
     /// Returns the flags that reproduce `config`, omitting defaults.
     pub fn from_config(config: &ClusterConfig) -> CapacityFlags {
-        fn unless_usual<T: PartialEq>(value: T, usual: T) -> Option<T> {
-            (value != usual).then_some(value)
-        }
-        let usual = Capacity::new(1);
-        let capacity = config.capacity.unwrap_or(usual);
+        let defaults = ClusterConfig::default();
+        // The rate has no default, so any will do here.
+        let default_capacity = Capacity::new(1);
+        let capacity = config.capacity.unwrap_or(default_capacity);
         CapacityFlags {
             capacity: config.capacity.map(|capacity| capacity.rate),
-            service: unless_usual(capacity.service, usual.service),
+            service: unless_default(capacity.service, default_capacity.service),
             bandwidth: capacity.bandwidth,
-            miss_cost: unless_usual(config.miss_cost, ClusterConfig::default().miss_cost),
-            queue: unless_usual(capacity.queue, usual.queue),
-            shed: unless_usual(capacity.shed, usual.shed).map(DelayOrOff),
+            miss_cost: unless_default(config.miss_cost, defaults.miss_cost),
+            queue: unless_default(capacity.queue, default_capacity.queue),
+            shed: unless_default(capacity.shed, default_capacity.shed).map(DelayOrOff),
             hedge: HedgeFlag {
-                value: unless_usual(config.hedge, ClusterConfig::default().hedge).map(DelayOrOff),
+                value: unless_default(config.hedge, defaults.hedge).map(DelayOrOff),
             },
         }
     }
@@ -90,41 +99,44 @@ impl CapacityFlags {
 
     /// Returns an error for a flag that would have no effect.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let of_queue = CapacityFlags { miss_cost: None, hedge: HedgeFlag::default(), ..*self };
-        match of_queue.given().next() {
-            Some((name, _)) if self.capacity.is_none() => {
+        if self.capacity.is_some() {
+            return Ok(());
+        }
+
+        // Only `--miss-cost` and `--hedge` work without a capacity.
+        let dependent_flags =
+            CapacityFlags { miss_cost: None, hedge: HedgeFlag::default(), ..*self };
+        match dependent_flags.given().next() {
+            Some((name, _)) => {
                 Err(format!("`--{name}` needs a capacity, such as `--capacity 1000`"))
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
     /// Returns the name and the value of each flag that was given.
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
-        let delay = |DelayOrOff(delay): DelayOrOff| {
-            delay.map_or_else(|| "off".to_owned(), duration_literal)
-        };
         let flags = [
             ("capacity", self.capacity.map(|rate| rate.to_string())),
             ("service", self.service.map(|service| service.name().to_owned())),
             ("bandwidth", self.bandwidth.map(|bytes| format!("{bytes}B/s"))),
             ("miss-cost", self.miss_cost.map(duration_literal)),
-            ("queue", self.queue.map(|places| places.to_string())),
-            ("shed", self.shed.map(delay)),
-            ("hedge", self.hedge.value.map(delay)),
+            ("queue", self.queue.map(|length| length.to_string())),
+            ("shed", self.shed.map(DelayOrOff::literal)),
+            ("hedge", self.hedge.value.map(DelayOrOff::literal)),
         ];
         flags.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
     /// Returns the capacity of each node; `None` if nodes never get busy.
     pub(crate) fn node_capacity(&self) -> Option<Capacity> {
-        let usual = Capacity::new(self.capacity?);
+        let defaults = Capacity::new(self.capacity?);
         Some(Capacity {
-            service: self.service.unwrap_or(usual.service),
+            service: self.service.unwrap_or(defaults.service),
             bandwidth: self.bandwidth,
-            queue: self.queue.unwrap_or(usual.queue),
+            queue: self.queue.unwrap_or(defaults.queue),
             shed: self.shed.and_then(|shed| shed.0),
-            ..usual
+            ..defaults
         })
     }
 }
@@ -152,13 +164,17 @@ impl fmt::Display for CapacityFlags {
     }
 }
 
+fn unless_default<T: PartialEq>(value: T, default: T) -> Option<T> {
+    if value == default { None } else { Some(value) }
+}
+
 pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     up_to_a_million(text).ok_or("expected requests per second from 1 to 1M")
 }
 
 pub(super) fn queue(text: &str) -> Result<usize, &'static str> {
     up_to_a_million(text)
-        .map(|places| places as usize)
+        .map(|length| length as usize)
         .ok_or("expected a number of requests from 1 to 1M")
 }
 

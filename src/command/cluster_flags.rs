@@ -12,7 +12,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use super::capacity_flags::CapacityFlags;
 use super::{CommandError, UsageError, latency, settings};
 
-/// The settings of a simulated cluster that were given.
+/// The settings of a simulated cluster. Each is `None` unless its flag was given.
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(crate) struct ClusterFlags {
@@ -105,34 +105,38 @@ impl ClusterFlags {
     /// Rejects flags that contradict each other.
     pub(crate) fn validate(&self) -> Result<(), String> {
         if let Some(zones) = &self.zones {
-            let given = self.nodes.value.map(usize::from);
-            let needed = zones.closest_size(given.unwrap_or(DEFAULT_NODES));
+            let requested = self.nodes.value.map(usize::from);
+            let needed = zones.closest_size(requested.unwrap_or(DEFAULT_NODES));
             if needed > MAX_NODES {
                 return Err(format!("`--zones {zones}` needs more than {MAX_NODES} nodes"));
             }
-            if let Some(given) = given
-                && given != needed
+            if let Some(requested) = requested
+                && requested != needed
             {
-                return Err(format!("`--zones {zones}` needs {needed} nodes, not {given}"));
+                return Err(format!("`--zones {zones}` needs {needed} nodes, not {requested}"));
             }
         }
         self.capacity.validate()
     }
 
-    /// Applies the given flags on top of `usual`.
-    pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
-        let zones = self.zones.clone().unwrap_or(usual.zones);
+    /// Applies the given flags on top of `defaults`.
+    pub(crate) fn config(&self, defaults: ClusterConfig) -> ClusterConfig {
+        let zones = self.zones.clone().unwrap_or(defaults.zones);
+        let nodes = match self.nodes.value {
+            Some(nodes) => usize::from(nodes),
+            None => zones.closest_size(defaults.nodes),
+        };
         ClusterConfig {
-            nodes: self.nodes.value.map_or(zones.closest_size(usual.nodes), usize::from),
+            nodes,
             zones,
-            replicas: self.replicas.value.unwrap_or(usual.replicas),
-            vnodes: self.vnodes.value.unwrap_or(usual.vnodes),
-            seed: self.seed.value.unwrap_or(usual.seed),
-            latency: self.latency.clone().unwrap_or(usual.latency),
-            miss_cost: self.capacity.miss_cost.unwrap_or(usual.miss_cost),
+            replicas: self.replicas.value.unwrap_or(defaults.replicas),
+            vnodes: self.vnodes.value.unwrap_or(defaults.vnodes),
+            seed: self.seed.value.unwrap_or(defaults.seed),
+            latency: self.latency.clone().unwrap_or(defaults.latency),
+            miss_cost: self.capacity.miss_cost.unwrap_or(defaults.miss_cost),
             capacity: self.capacity.node_capacity(),
             hedge: self.capacity.hedge.delay(),
-            ..usual
+            ..defaults
         }
     }
 }

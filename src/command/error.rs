@@ -18,9 +18,9 @@ use super::numbers::counted;
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
     NotHere { command: &'static str, place: &'static str, instead: String },
-    /// No command has this name. `meant` is the whole line with the command that was probably
-    /// meant.
-    UnknownCommand { typed: String, meant: Option<String> },
+    /// No command has this name. `suggestion` is the whole line with the command that was
+    /// probably meant.
+    UnknownCommand { typed: String, suggestion: Option<String> },
     /// A shell command was typed at the prompt. `line` is its shell form.
     ShellCommand { typed: String, line: String },
     /// Neither a command nor a topic has this name.
@@ -73,10 +73,10 @@ pub enum UsageError {
     TransactionExists { name: String },
     /// The command names a transaction whose commit `goto` has left in flight.
     CommitInFlight { name: String },
-    /// `back` was asked to undo more changes than there are.
-    NothingToUndo { asked: usize, there: usize },
+    /// `back` was asked to undo more changes than the session has made.
+    NothingToUndo { requested: usize, available: usize },
     /// `redo` was asked for more changes than are undone.
-    NothingToRedo { asked: usize, there: usize },
+    NothingToRedo { requested: usize, available: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
     BadWeight { weight: f64, tokens: f64, vnodes: u16 },
 }
@@ -132,8 +132,10 @@ impl UsageError {
             Self::NotHere { command, place, instead } => {
                 error(format!("`{command}` is not allowed in {place}")).hint(instead.to_owned())
             }
-            Self::UnknownCommand { typed, meant } => error(format!("unknown command '{typed}'"))
-                .hint(did_you_mean(meant.as_deref(), "type `help` to list the commands")),
+            Self::UnknownCommand { typed, suggestion } => {
+                error(format!("unknown command '{typed}'"))
+                    .hint(did_you_mean(suggestion.as_deref(), "type `help` to list the commands"))
+            }
             Self::ShellCommand { typed, line } => {
                 error(format!("'{typed}' is a command for your shell, not for this prompt"))
                     .hint(format!("run `{line}` in your shell"))
@@ -218,27 +220,31 @@ impl UsageError {
                     .hint(format!("confirm with `{command} --yes`"))
             }
             Self::NodeOrKey { name, is_guest } => {
-                let node = if *is_guest {
+                let removal = if *is_guest {
                     String::new()
                 } else {
                     format!("`removenode {name}` to remove the node, or ")
                 };
                 error(format!("{name} is a node, but `remove` deletes keys"))
                     .unchanged()
-                    .hint(format!("use {node}`del {name}` to delete the key"))
+                    .hint(format!("use {removal}`del {name}` to delete the key"))
             }
-            Self::NothingToUndo { there: 0, .. } => error("there is nothing to undo".to_owned())
-                .hint("`back` undoes commands of this session, such as `put` and `kill`"),
-            Self::NothingToUndo { asked, there } => error(format!(
-                "cannot undo {asked} changes, because this session has made only {there}"
+            Self::NothingToUndo { available: 0, .. } => {
+                error("there is nothing to undo".to_owned())
+                    .hint("`back` undoes commands of this session, such as `put` and `kill`")
+            }
+            Self::NothingToUndo { requested, available } => error(format!(
+                "cannot undo {requested} changes, because this session has made only {available}"
             ))
-            .hint(format!("`back {there}` returns to the start of the session")),
-            Self::NothingToRedo { there: 0, .. } => error("there is nothing to redo".to_owned())
-                .hint("`redo` works after `back` or `goto`, until you make a new change"),
-            Self::NothingToRedo { asked, there } => {
-                error(format!("cannot redo {asked} changes, because you have undone only {there}"))
-                    .hint(format!("run `redo {there}`"))
+            .hint(format!("`back {available}` returns to the start of the session")),
+            Self::NothingToRedo { available: 0, .. } => {
+                error("there is nothing to redo".to_owned())
+                    .hint("`redo` works after `back` or `goto`, until you make a new change")
             }
+            Self::NothingToRedo { requested, available } => error(format!(
+                "cannot redo {requested} changes, because you have undone only {available}"
+            ))
+            .hint(format!("run `redo {available}`")),
             Self::BadWeight { weight, tokens, vnodes } => error(format!(
                 "weight {weight} gives {tokens} virtual nodes, because weight 1 gives {vnodes}"
             ))
@@ -259,9 +265,9 @@ pub enum CommandError {
     Cluster { error: Box<Error>, hint: Option<String> },
     /// The session refused the command, or a transaction has failed.
     Session(Diagnostic),
-    /// E402: a file could not be read or written. `path` is escaped. `changed` is the consequence,
-    /// and follows the word "so".
-    File { path: String, problem: String, changed: String, remedy: &'static str },
+    /// E402: a file could not be read or written. `path` is escaped. In the message,
+    /// `consequence` follows the word "so".
+    File { path: String, problem: String, consequence: String, remedy: &'static str },
     /// The put for `line` (1-based) of a `load` failed. Earlier lines have stored `keys` keys, and
     /// later ones up to `last_sent` may have been written.
     Load { path: String, line: u64, keys: u64, last_sent: u64, cause: Box<Diagnostic> },
@@ -275,9 +281,9 @@ pub enum CommandError {
     UndoFailed { why: String },
     /// E147: the command came over the network, and would open a file on the server.
     OpensFile { command: &'static str, instead: &'static str },
-    /// The user interrupted the command. `holds` describes the state, and begins with its
-    /// punctuation.
-    Stopped { command: &'static str, holds: String },
+    /// The user interrupted the command. `detail` continues the sentence "`load` stopped" with the
+    /// resulting state, so it begins with a space or punctuation.
+    Stopped { command: &'static str, detail: String },
     /// The response could not be written: the reader is gone, or the disk is full.
     Output(io::Error),
 }
@@ -306,20 +312,20 @@ impl CommandError {
     pub(crate) fn file(
         path: &str,
         problem: &str,
-        changed: &str,
+        consequence: &str,
         remedy: &'static str,
     ) -> CommandError {
         CommandError::File {
             path: path.to_owned(),
             problem: problem.to_owned(),
-            changed: changed.to_owned(),
+            consequence: consequence.to_owned(),
             remedy,
         }
     }
 
     /// Returns the error for a command that was interrupted before it had any effect.
     pub(crate) fn stopped_unchanged(command: &'static str) -> CommandError {
-        CommandError::Stopped { command, holds: "; nothing was changed".to_owned() }
+        CommandError::Stopped { command, detail: "; nothing was changed".to_owned() }
     }
 
     /// Returns the code that users search for. An interruption and a broken output have none.
@@ -346,8 +352,8 @@ impl CommandError {
                 Diagnostic { hint: hint.clone(), ..error.diagnostic() }
             }
             Self::Session(diagnostic) => diagnostic.clone(),
-            Self::File { path, problem, changed, remedy } => {
-                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}, so {changed}"))
+            Self::File { path, problem, consequence, remedy } => {
+                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}, so {consequence}"))
                     .hint(remedy.to_owned())
             }
             // The earlier keys were written, so these must not say that nothing was changed.
@@ -387,11 +393,11 @@ impl CommandError {
             )
             .hint(instead.to_owned()),
             // A phrase such as "the replay" cannot be typed, so it gets no backticks.
-            Self::Stopped { command, holds } if command.starts_with("the ") => {
-                Diagnostic::new(None, format!("{command} stopped{holds}"))
+            Self::Stopped { command, detail } if command.starts_with("the ") => {
+                Diagnostic::new(None, format!("{command} stopped{detail}"))
             }
-            Self::Stopped { command, holds } => {
-                Diagnostic::new(None, format!("`{command}` stopped{holds}"))
+            Self::Stopped { command, detail } => {
+                Diagnostic::new(None, format!("`{command}` stopped{detail}"))
             }
             Self::Output(error) => {
                 Diagnostic::new(None, format!("cannot write the output: {error}"))
@@ -427,7 +433,10 @@ fn other_help(typed: &str) -> &'static str {
 }
 
 fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
-    nearest.map_or_else(|| otherwise.to_owned(), |name| format!("did you mean `{name}`?"))
+    match nearest {
+        Some(name) => format!("did you mean `{name}`?"),
+        None => otherwise.to_owned(),
+    }
 }
 
 fn no_transaction(name: Option<&str>, open: &[String]) -> Diagnostic {

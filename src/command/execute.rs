@@ -63,7 +63,7 @@ pub(crate) fn execute_with(
 
     let result = dispatch(backend, command, current, open_input, progress);
     if let Some(sender) = sender {
-        name_sender(backend, &sender);
+        record_sender(backend, &sender);
     }
 
     match result {
@@ -88,9 +88,9 @@ fn dispatch(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     if current.is_some()
-        && let Some(name) = transaction::refused_name(&command)
+        && let Some(command_name) = transaction::refused_name(&command)
     {
-        return transaction::refuse_step(backend, name);
+        return transaction::refuse_step(backend, command_name);
     }
 
     match command {
@@ -137,12 +137,12 @@ fn change_of(command: &Command) -> Option<&KeyChange> {
 /// Sends the reads of a `dump` again, and writes no file.
 pub(crate) fn repeat_dump(backend: &mut impl CommandBackend, options: &RequestOptions) {
     bulk::read_all(backend, options);
-    name_sender(backend, &RequestSender::ManyKeys);
+    record_sender(backend, &RequestSender::ManyKeys);
 }
 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies
 /// render correctly.
-fn name_sender(backend: &mut impl CommandBackend, sender: &RequestSender) {
+fn record_sender(backend: &mut impl CommandBackend, sender: &RequestSender) {
     if let Some(cluster) = backend.simulator() {
         cluster.session().set_sender_of_left_requests(sender);
     }
@@ -157,12 +157,11 @@ pub(crate) fn take_ended(
         cluster.session().take_ended_request()?;
 
     // A commit must also update the session's transactions.
-    if let KeyAction::Transaction(sent) = &action
+    if let KeyAction::Transaction(txn) = &action
         && let Some(RequestSender::Commit(name)) = &sender
     {
-        let concluded =
-            transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
-        return Some((operation.name(), concluded));
+        let result = transaction::conclude_stopped(cluster, name.clone(), (**txn).clone(), reply);
+        return Some((operation.name(), result));
     }
 
     let is_exists = matches!(sender, Some(RequestSender::Exists));
@@ -175,6 +174,7 @@ pub(crate) fn take_ended(
         }
     };
 
+    // Build the response that the command would have returned.
     let mut response = match report {
         OpReport::Read(read) if is_exists => Response::Exists(read),
         OpReport::Read(read) => {
@@ -249,18 +249,18 @@ fn operate(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        OperatorCommand::AddNode { id, weight, zone, via } => {
+        OperatorCommand::AddNode { name, weight, zone, via } => {
             check_weight(backend, weight)?;
-            administer(backend, AdminCommand::AddNode { label: id, weight, zone, via }, progress)
+            administer(backend, AdminCommand::AddNode { label: name, weight, zone, via }, progress)
         }
-        OperatorCommand::RemoveNode { ids, force } => {
-            administer(backend, AdminCommand::RemoveNodes { labels: ids, force }, progress)
+        OperatorCommand::RemoveNode { names, force } => {
+            administer(backend, AdminCommand::RemoveNodes { labels: names, force }, progress)
         }
-        OperatorCommand::Restart { id } if let Some(zone) = zone::named_by(&id) => {
+        OperatorCommand::Restart { name } if let Some(zone) = zone::named_by(&name) => {
             Ok(zone::restart(backend, zone, progress)?)
         }
-        OperatorCommand::Restart { id } => {
-            administer(backend, AdminCommand::Restart { label: id }, progress)
+        OperatorCommand::Restart { name } => {
+            administer(backend, AdminCommand::Restart { label: name }, progress)
         }
         OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
         OperatorCommand::ClearData { confirmed: true } => {
@@ -269,14 +269,14 @@ fn operate(
         OperatorCommand::ClearData { confirmed: false } => {
             Err(UsageError::NotConfirmed { command: "clear --data" }.into())
         }
-        OperatorCommand::PlanAddNode { id, weight, zone } => {
+        OperatorCommand::PlanAddNode { name, weight, zone } => {
             check_weight(backend, weight)?;
             let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_add_node(&id, weight, zone.as_ref())?))
+            Ok(Response::Planned(cluster.inspect().plan_add_node(&name, weight, zone.as_ref())?))
         }
-        OperatorCommand::PlanRemoveNode { ids } => {
+        OperatorCommand::PlanRemoveNode { names } => {
             let cluster = backend.simulator().ok_or_else(|| unsupported("plan"))?;
-            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&ids)?))
+            Ok(Response::Planned(cluster.inspect().plan_remove_nodes(&names)?))
         }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
@@ -328,8 +328,8 @@ fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result
         InspectCommand::Where { key, verbose } => {
             Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
         }
-        InspectCommand::KeysOn { node } => {
-            Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
+        InspectCommand::KeysOn { name } => {
+            Response::Keys { keys: backend.inspection()?.keys_on(&name)?, notes: Vec::new() }
         }
         InspectCommand::Nodes => {
             let nodes = backend.inspection()?.status_reports()?;
@@ -357,7 +357,8 @@ fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result
         }
         InspectCommand::Leader => {
             let report = backend.inspection()?.leader_report()?;
-            let hint = report.absence.as_ref().map(|why| Hints::new(backend).elect(&why.lost));
+            let hint =
+                report.absence.as_ref().map(|reason| Hints::new(backend).elect(&reason.lost));
             Response::Leader { report, hint }
         }
         InspectCommand::Metrics => match backend.inspection()?.metrics_report()? {
@@ -367,22 +368,22 @@ fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result
     })
 }
 
-/// Runs a command of time on a real store, which can only wait.
+/// Runs a time command on a real store, which can only wait.
 fn pass_real_time(
     store: &mut dyn Servers,
     command: TimeCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    let mut show = |waited, limit| progress(Milestone::Advanced(waited, limit));
+    let mut report_progress = |waited, limit| progress(Milestone::Advanced(waited, limit));
     Ok(match command {
         TimeCommand::Advance { duration } => {
-            if !store.wait(duration, &mut |waited| show(waited, duration)) {
-                return Err(CommandError::Stopped { command: "advance", holds: String::new() });
+            if !store.wait(duration, &mut |waited| report_progress(waited, duration)) {
+                return Err(CommandError::Stopped { command: "advance", detail: String::new() });
             }
             Response::Store(StoreResponse::Waited(duration))
         }
         TimeCommand::WaitFailover => {
-            Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut show)?))
+            Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))
         }
         TimeCommand::Clients(options) => Response::ClientsStarted {
             options: store.start_clients(options)?,
@@ -417,8 +418,8 @@ fn simulate(
     Ok(match command {
         TimeCommand::Advance { duration } => advance(cluster, duration, progress)?,
         TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
-        // The session rewinds by replay, so `time` is past only if a replay on a different ring ran
-        // slower.
+        // The session goes back in time by replaying. So `time` lies in the past only if a replay
+        // on a different ring took longer than the original run.
         TimeCommand::GoTo { time } => {
             let target = time.max(now);
             advance(cluster, target.since(now), progress)?
@@ -442,16 +443,16 @@ fn simulate(
         }
         TimeCommand::Configure(setting) => configure(cluster, setting)?,
         TimeCommand::Clock => Response::Clock { now, event_hash: cluster.inspect().event_hash() },
-        TimeCommand::Events { limit, node, kind } => Response::Events(
-            cluster.inspect().last_events(limit, node.as_deref(), kind.as_deref())?,
+        TimeCommand::Events { limit, name, kind } => Response::Events(
+            cluster.inspect().last_events(limit, name.as_deref(), kind.as_deref())?,
         ),
-        TimeCommand::Log { node, limit, all } => {
-            Response::Log(Box::new(cluster.inspect().log_report(&node, limit, all)?))
+        TimeCommand::Log { name, limit, all } => {
+            Response::Log(Box::new(cluster.inspect().log_report(&name, limit, all)?))
         }
-        TimeCommand::Cache { node, limit } => {
-            Response::Cache(cluster.inspect().cache_report(&node, limit)?)
+        TimeCommand::Cache { name, limit } => {
+            Response::Cache(cluster.inspect().cache_report(&name, limit)?)
         }
-        TimeCommand::Check { lists } => check_invariants(cluster, lists, progress)?,
+        TimeCommand::Check { lists_all } => check_invariants(cluster, lists_all, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
             let hints = Hints::new(cluster).for_change(action.change());
@@ -475,8 +476,8 @@ fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Respo
             Ok(Response::ClientsStarted { options, until, preload })
         }
         Err(error) if error.is_interrupt() => {
-            let holds = " while preloading keys, so no client has started".to_owned();
-            Err(CommandError::Stopped { command: "clients", holds })
+            let detail = " while preloading keys, so no client has started".to_owned();
+            Err(CommandError::Stopped { command: "clients", detail })
         }
         Err(error) => Err(error.into()),
     }
@@ -487,8 +488,8 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
         return Err(UsageError::NoClients.into());
     }
     let Some(report) = cluster.clients().take_report() else {
-        let holds = ", and their last requests will end as time passes".to_owned();
-        return Err(CommandError::Stopped { command: "clients", holds });
+        let detail = ", and their last requests will end as time passes".to_owned();
+        return Err(CommandError::Stopped { command: "clients", detail });
     };
     Ok(clients_ended(report, &Hints::new(cluster)))
 }
@@ -528,15 +529,17 @@ fn change_fault(
         FaultCommand::Heal { scope } => {
             return Ok(Response::Healed(backend.faults()?.heal_faults(scope)));
         }
-        FaultCommand::Resume { id } => return Ok(resume(backend, id)?),
-        FaultCommand::Kill { id, at, power_loss } if let Some(zone) = zone::named_by(&id) => {
-            let kill_node = |backend: &mut _, node| kill(backend, node, at, power_loss);
+        FaultCommand::Resume { name } => return Ok(resume(backend, name)?),
+        FaultCommand::Kill { name, at, power_loss } if let Some(zone) = zone::named_by(&name) => {
+            let kill_node = |backend: &mut _, name| kill(backend, name, at, power_loss);
             return Ok(zone::kill(backend, zone, kill_node)?);
         }
-        FaultCommand::Kill { id, at, power_loss } => return Ok(kill(backend, id, at, power_loss)?),
+        FaultCommand::Kill { name, at, power_loss } => {
+            return Ok(kill(backend, name, at, power_loss)?);
+        }
 
         // The other faults are all injected in the same way.
-        FaultCommand::Pause { id } => Fault::Pause { node: id },
+        FaultCommand::Pause { name } => Fault::Pause { node: name },
         FaultCommand::Partition { sides, is_one_way } => {
             Fault::Partition { sides: nodes_of_sides(backend, sides)?, is_one_way }
         }
@@ -547,31 +550,31 @@ fn change_fault(
                 latency::read_with(&spec, |path| files::read_text_from(open_input(path)?.reader))?;
             Fault::Latency(latency)
         }
-        FaultCommand::Slow { id, factor } => Fault::Slow { node: id, factor },
-        FaultCommand::Skew { id, us } => Fault::Skew { node: id, us },
-        FaultCommand::Disk { id, fault } => Fault::Disk { node: id, fault },
+        FaultCommand::Slow { name, factor } => Fault::Slow { node: name, factor },
+        FaultCommand::Skew { name, us } => Fault::Skew { node: name, us },
+        FaultCommand::Disk { name, fault } => Fault::Disk { node: name, fault },
     };
     Ok(Response::Faulted(backend.faults()?.inject(fault)?))
 }
 
-fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
-    let report = backend.faults()?.resume_node(&node)?;
+fn resume(backend: &mut impl Backend, name: String) -> Result<Response, Error> {
+    let report = backend.faults()?.resume_node(&name)?;
     // Only the simulator counts the messages that waited for the node.
     Ok(match report.waited {
         Some(_) => Response::Faulted(report),
-        None => Response::Store(StoreResponse::Resumed(node)),
+        None => Response::Store(StoreResponse::Resumed(name)),
     })
 }
 
 /// Kills a node now, or `at` a stage of the next ring change.
 fn kill(
     backend: &mut impl CommandBackend,
-    node: String,
+    name: String,
     at: Option<KillStage>,
     power_loss: bool,
 ) -> Result<Response, Error> {
     if let Some(at) = at {
-        let fault = Fault::ScheduledKill { node, at, power_loss };
+        let fault = Fault::ScheduledKill { node: name, at, power_loss };
         return Ok(Response::Faulted(backend.faults()?.inject(fault)?));
     }
 
@@ -580,17 +583,17 @@ fn kill(
         Some(cluster) => cluster.inspect().requests_in_flight(),
         None => Vec::new(),
     };
-    orphans.retain(|request| request.coordinator == node && !request.is_orphan);
+    orphans.retain(|request| request.coordinator == name && !request.is_orphan);
     for request in &mut orphans {
         request.is_orphan = true;
     }
 
     if power_loss {
-        let report = backend.faults()?.cut_power(&node)?;
+        let report = backend.faults()?.cut_power(&name)?;
         Ok(Response::PowerLost { report, orphans, now: virtual_time(backend) })
     } else {
-        backend.faults()?.kill_node(&node)?;
-        Ok(Response::Killed { node, orphans, now: virtual_time(backend) })
+        backend.faults()?.kill_node(&name)?;
+        Ok(Response::Killed { node: name, orphans, now: virtual_time(backend) })
     }
 }
 
@@ -613,11 +616,11 @@ fn nodes_of_sides(
 
 /// Returns E401 if all nodes are on the same `side` of a partition.
 fn check_other_side(backend: &mut impl Backend, side: &[String]) -> Result<(), CommandError> {
-    let nodes = match backend.servers() {
+    let names = match backend.servers() {
         Ok(servers) => servers.server_names(),
         Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
     };
-    if nodes.iter().all(|node| side.contains(node)) {
+    if names.iter().all(|name| side.contains(name)) {
         return Err(UsageError::NoOtherSide.into());
     }
     Ok(())
@@ -644,11 +647,14 @@ fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels)
 
     let reads_fail = read.need(replicas) > replicas;
     let writes_fail = write.need(replicas) > replicas;
-    let requests = match (reads_fail, writes_fail) {
-        (true, true) => "reads and writes",
-        (true, false) => "reads",
-        (false, true) => "writes",
-        (false, false) => return None,
+    let requests = if reads_fail && writes_fail {
+        "reads and writes"
+    } else if reads_fail {
+        "reads"
+    } else if writes_fail {
+        "writes"
+    } else {
+        return None;
     };
     Some(format!(
         "{requests} will fail, because a key has only {}",
@@ -675,10 +681,10 @@ fn show_named(
     Ok(Response::KeyCopies { copies, key: name, verbose })
 }
 
-/// Returns true if `node` is the first replica of `key`.
-fn is_primary(ring: &RingReport, node: &str, key: &[u8]) -> bool {
+/// Returns true if the node `name` is the first replica of `key`.
+fn is_primary(ring: &RingReport, name: &str, key: &[u8]) -> bool {
     let Ok(key) = Key::new(key) else { return false };
-    ring.replicas(&key).first().is_some_and(|first| first == node)
+    ring.replicas(&key).first().is_some_and(|first| first == name)
 }
 
 /// Returns the virtual time, which is always zero on a real store.
@@ -788,8 +794,8 @@ fn advance(
     let now = cluster.now();
     // Time stops short only after an interrupt.
     if now < start + duration {
-        let holds = format!(" at {}", clock(now));
-        return Err(CommandError::Stopped { command: "advance", holds });
+        let detail = format!(" at {}", clock(now));
+        return Err(CommandError::Stopped { command: "advance", detail });
     }
 
     let in_flight = cluster.inspect().requests_in_flight();
@@ -799,14 +805,14 @@ fn advance(
 
 fn check_invariants(
     cluster: &mut Cluster,
-    lists: bool,
+    lists_all: bool,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let mut on_progress = |percent| progress(Milestone::Percent(percent));
     match cluster.session().check_with_progress(&mut on_progress) {
-        Some(report) => Ok(Response::Checked { report, lists }),
+        Some(report) => Ok(Response::Checked { report, lists: lists_all }),
         None => {
-            Err(CommandError::Stopped { command: "check", holds: " without a result".to_owned() })
+            Err(CommandError::Stopped { command: "check", detail: " without a result".to_owned() })
         }
     }
 }
@@ -815,10 +821,10 @@ fn check_invariants(
 fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
-            let holds = format!(
+            let detail = format!(
                 " at {percent}%, but the ring change continues as time passes (try `advance 5s`)"
             );
-            CommandError::Stopped { command, holds }
+            CommandError::Stopped { command, detail }
         }
         error => error.into(),
     }

@@ -56,15 +56,7 @@ impl FileAccess {
     pub(crate) fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         for path in &parsed.files {
             let is_written = parsed.command.written_file() == Some(path);
-            let checked = match (is_stream(path), is_written) {
-                (false, true) => self.check_create(path),
-                (false, false) => self.check_read(path),
-                (true, false) if !matches!(self, FileAccess::Any) => {
-                    Err("a script may not read standard input")
-                }
-                (true, _) => Ok(()),
-            };
-            let Err(rule) = checked else { continue };
+            let Err(rule) = self.check_path(path, is_written) else { continue };
 
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
             let remedy = match rule {
@@ -77,16 +69,31 @@ impl FileAccess {
         Ok(())
     }
 
+    /// Returns the rule that using `path` would break.
+    fn check_path(&self, path: &Path, is_written: bool) -> Result<(), &'static str> {
+        if is_stream(path) {
+            let is_confined = matches!(self, FileAccess::Confined { .. });
+            if is_confined && !is_written {
+                return Err("a script may not read standard input");
+            }
+            return Ok(());
+        }
+        if is_written { self.check_create(path) } else { self.check_read(path) }
+    }
+
     /// Returns the rule that reading `path` would break. A missing file passes: its command reports
     /// it.
     pub(super) fn check_read(&self, path: &Path) -> Result<(), &'static str> {
         let FileAccess::Confined { script_dir } = self else { return Ok(()) };
         let mut roots = working_dir().into_iter().chain(script_dir.clone());
-        let Some(target) =
-            resolve(path).filter(|target| roots.any(|root| is_visible_below(target, &root)))
-        else {
-            return Err("a script may read only visible files below its own directory and the \
-                        working directory");
+        let target = match resolve(path) {
+            Some(target) if roots.any(|root| is_visible_below(&target, &root)) => target,
+            _ => {
+                return Err(
+                    "a script may read only visible files below its own directory and the \
+                            working directory",
+                );
+            }
         };
 
         // A FIFO or a device may never end.
@@ -98,17 +105,19 @@ impl FileAccess {
     /// Returns the rule that writing `path` would break.
     fn check_create(&self, path: &Path) -> Result<(), &'static str> {
         let FileAccess::Confined { .. } = self else { return Ok(()) };
-        let is_allowed =
-            |target: &PathBuf| working_dir().is_some_and(|root| is_visible_below(target, &root));
-        match resolve(path).filter(is_allowed) {
-            None => Err("a script may create only visible files below the working directory"),
-            Some(target) if target.exists() => Err(ONLY_NEW_FILES),
-            // A new file there could act as a WAL removal marker.
-            Some(target) if target.ancestors().any(is_data_dir) => {
-                Err("a script may not write into a data directory")
-            }
-            Some(_) => Ok(()),
+        let target = match (resolve(path), working_dir()) {
+            (Some(target), Some(root)) if is_visible_below(&target, &root) => target,
+            _ => return Err("a script may create only visible files below the working directory"),
+        };
+
+        if target.exists() {
+            return Err(ONLY_NEW_FILES);
         }
+        // A new file there could act as a WAL removal marker.
+        if target.ancestors().any(is_data_dir) {
+            return Err("a script may not write into a data directory");
+        }
+        Ok(())
     }
 }
 
@@ -198,12 +207,12 @@ pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
 /// `path`.
 pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
     // Windows cannot open a directory as a file.
-    let synced = if cfg!(unix) {
-        File::open(parent(path)).and_then(|directory| directory.sync_all())
-    } else {
-        Ok(())
-    };
-    synced.map_err(|error| {
+    if !cfg!(unix) {
+        return Ok(());
+    }
+
+    let result = File::open(parent(path)).and_then(|directory| directory.sync_all());
+    result.map_err(|error| {
         CommandError::file(
             &escape::path(path),
             &error.to_string(),
@@ -215,7 +224,10 @@ pub(crate) fn sync_name(path: &Path) -> Result<(), CommandError> {
 
 /// Returns the directory that contains `path`.
 pub(crate) fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
 }
 
 /// Returns true if `dir` looks like a data directory.

@@ -12,9 +12,9 @@ pub struct Findings {
     pub headline: String,
     /// Top-level JSON fields, such as the inputs.
     pub fields: Vec<(&'static str, Value)>,
-    /// The figures.
+    /// The detailed results.
     pub table: Option<FigureTable>,
-    /// A plot of the figures.
+    /// A plot of the results.
     pub plot: Option<Plot>,
     /// Notes on how to read the numbers, and where they come from.
     pub remarks: Vec<String>,
@@ -27,7 +27,7 @@ pub struct Findings {
 pub struct FigureTable {
     /// Its name in JSON, where it is a list of objects.
     pub field: &'static str,
-    /// The cells.
+    /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Figure>>,
 }
 
@@ -83,7 +83,7 @@ pub struct Plot {
     /// At most three named curves, each with its points from left to right. A height that is NaN
     /// leaves a gap.
     pub curves: Vec<(String, Vec<(f64, f64)>)>,
-    /// Labelled spans of the horizontal axis.
+    /// Shaded spans of the horizontal axis, each with its start, its end and its label.
     pub bands: Vec<(f64, f64, String)>,
 }
 

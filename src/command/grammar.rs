@@ -119,11 +119,11 @@ named_enum! {
     /// The type of an argument. Its name completes the sentence "'x' is not ..".
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ArgKind {
-        /// The id of a node that is a member.
+        /// The name of a node that is a member.
         Node = "a node id",
-        /// An id for a new node.
+        /// A name for a new node.
         NewNode = "a node id",
-        /// The id of a node, or else a key.
+        /// The name of a node, or else a key.
         NodeOrKey = "a node id or a key",
         /// The name of a zone, which may be new.
         Zone = "a zone: up to 20 letters, digits and dashes (b, us-east-1a)",
@@ -203,52 +203,58 @@ impl ArgKind {
     /// Returns the normal spelling of `text` (`copying` for `COPYING`), or `None` if it is not of
     /// this kind.
     fn normalize(self, text: &str) -> Option<String> {
-        let as_typed = |is_valid: bool| is_valid.then(|| text.to_owned());
-        let one_of = |words: &[&str]| {
-            words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string())
-        };
-        let command = |names: &[&str]| {
-            find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into())
-        };
         match self {
-            Self::Duration => as_typed(units::duration(text).is_some()),
-            Self::Lifetime => {
-                as_typed(units::duration(text).is_some_and(|span| span > Duration::ZERO))
-            }
-            Self::Count => as_typed(units::whole_number(text).is_some()),
-            Self::Clients => Self::Count.normalize(text).or_else(|| one_of(&["stop"])),
-            Self::Setting => one_of(&SettingName::ALL.map(SettingName::name)),
-            Self::Integer => as_typed(text.parse::<i64>().is_ok()),
-            Self::Version => as_typed(text.parse::<Version>().is_ok()),
-            Self::Level => as_typed(level(text).is_some()),
-            Self::VnodeCounts => as_typed(units::vnode_counts(text).is_some()),
-            Self::Mix => as_typed(units::mix(text).is_some()),
-            Self::Size => as_typed(units::size(text).is_some()),
-            Self::Exponent => as_typed(units::exponent(text).is_some()),
-            Self::FileFormat => one_of(&FileFormat::ALL.map(FileFormat::name)),
-            Self::Workload => one_of(&Ycsb::ALL.map(Ycsb::name)),
-            Self::Percent => as_typed(units::percent(text).is_some()),
-            Self::Factor => as_typed(units::factor(text).is_some()),
-            Self::Offset => as_typed(units::offset(text).is_some()),
-            Self::Command => as_typed(HelpSubject::find(text).is_some()),
-            Self::Weight => units::weight(text).map(|weight| weight.to_string()),
+            // Keywords match in any case.
+            Self::Setting => find_keyword(text, &SettingName::ALL.map(SettingName::name)),
+            Self::FileFormat => find_keyword(text, &FileFormat::ALL.map(FileFormat::name)),
+            Self::Workload => find_keyword(text, &Ycsb::ALL.map(Ycsb::name)),
+            Self::Scope => find_keyword(text, &HealScope::ALL.map(HealScope::name)),
+            Self::Stage => find_keyword(text, &KillStage::ALL.map(KillStage::name)),
+            Self::EventKind => find_keyword(text, &EventKind::ALL.map(EventKind::name)),
+            Self::DiskState => find_keyword(text, &["full", "slow", "failing", "ok"]),
+            Self::Switch => find_keyword(text, &["on", "off"]),
+            Self::Failover => find_keyword(text, &["failover"]),
+            Self::Clients if text.eq_ignore_ascii_case("stop") => Some("stop".to_owned()),
+
+            // A command may also be given by an alias.
+            Self::RingChange => find_keyword(find(text)?.name, &["addnode", "removenode"]),
+            Self::Operation => find_keyword(find(text)?.name, &["put", "get", "incr", "commit"]),
+
+            Self::Weight => Some(units::weight(text)?.to_string()),
             Self::Zone => {
                 let zone = Zone::new(&text.to_ascii_lowercase());
-                zone.is_valid().then(|| zone.to_string())
+                if zone.is_valid() { Some(zone.to_string()) } else { None }
             }
-            Self::RingChange => command(&["addnode", "removenode"]),
-            Self::Operation => command(&["put", "get", "incr", "commit"]),
-            Self::Transaction => as_typed(
-                (1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric()),
-            ),
-            Self::Scope => one_of(&HealScope::ALL.map(HealScope::name)),
-            Self::DiskState => one_of(&["full", "slow", "failing", "ok"]),
-            Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
-            Self::EventKind => one_of(&EventKind::ALL.map(EventKind::name)),
-            Self::Switch => one_of(&["on", "off"]),
-            Self::Failover => one_of(&["failover"]),
             Self::Path | Self::Lesson => Some(paths::expand_home(text)),
-            _ => as_typed(true),
+
+            // All other kinds stay as they were typed.
+            _ if self.accepts_verbatim(text) => Some(text.to_owned()),
+            _ => None,
+        }
+    }
+
+    /// Returns true if `text` is valid for a kind that [`ArgKind::normalize`] does not respell.
+    fn accepts_verbatim(self, text: &str) -> bool {
+        match self {
+            Self::Duration => units::duration(text).is_some(),
+            Self::Lifetime => units::duration(text).is_some_and(|span| span > Duration::ZERO),
+            Self::Count | Self::Clients => units::whole_number(text).is_some(),
+            Self::Integer => text.parse::<i64>().is_ok(),
+            Self::Version => text.parse::<Version>().is_ok(),
+            Self::Level => level(text).is_some(),
+            Self::VnodeCounts => units::vnode_counts(text).is_some(),
+            Self::Mix => units::mix(text).is_some(),
+            Self::Size => units::size(text).is_some(),
+            Self::Exponent => units::exponent(text).is_some(),
+            Self::Percent => units::percent(text).is_some(),
+            Self::Factor => units::factor(text).is_some(),
+            Self::Offset => units::offset(text).is_some(),
+            Self::Command => HelpSubject::find(text).is_some(),
+            Self::Transaction => {
+                (1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric())
+            }
+            // Any text is valid, or the command checks it later.
+            _ => true,
         }
     }
 
@@ -350,8 +356,11 @@ impl Spec {
     pub(crate) fn short_usage(&self) -> String {
         let mut usage = self.name.to_owned();
         for argument in self.arguments {
-            let (open, close) = if argument.optional { ("[", "]") } else { ("", "") };
-            usage.push_str(&format!(" {open}{}{close}", argument.name));
+            if argument.optional {
+                usage += &format!(" [{}]", argument.name);
+            } else {
+                usage += &format!(" {}", argument.name);
+            }
         }
 
         // The placeholder of a partition already stands for all of its words.
@@ -362,23 +371,26 @@ impl Spec {
         usage
     }
 
-    /// Returns the index of the argument that follows `taken` others. It is out of range if no more
-    /// are allowed.
-    pub(crate) fn place(&self, taken: usize) -> usize {
-        let once = self.arguments.len().saturating_sub(self.repeats);
-        if self.repeats == 0 || taken < once {
-            return taken;
+    /// Returns the index in `arguments` for the next word, after `count` arguments have been read.
+    /// It is out of range if no more are allowed.
+    pub(crate) fn argument_index(&self, count: usize) -> usize {
+        let first_repeated = self.arguments.len().saturating_sub(self.repeats);
+        if self.repeats == 0 || count < first_repeated {
+            return count;
         }
-        once + (taken - once) % self.repeats
+        first_repeated + (count - first_repeated) % self.repeats
     }
 
-    /// Returns the argument that must follow `taken` others, if any must.
-    fn missing(&self, taken: usize) -> Option<&'static Argument> {
-        let place = self.place(taken);
-        // Repeated arguments must form complete groups: `mput a 1 b` lacks a value.
-        let is_round_complete =
-            taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
-        self.arguments.get(place).filter(|argument| !argument.optional && !is_round_complete)
+    /// Returns the required argument that is missing if a statement ends after `count` arguments.
+    fn missing(&self, count: usize) -> Option<&'static Argument> {
+        let index = self.argument_index(count);
+        let next = self.arguments.get(index)?;
+
+        // A statement may end between groups of repeated arguments, but not inside one:
+        // `mput a 1 b` lacks a value.
+        let starts_group = index + self.repeats == self.arguments.len();
+        let is_between_groups = starts_group && count >= self.arguments.len();
+        if next.optional || is_between_groups { None } else { Some(next) }
     }
 
     /// Returns the flag with this name.
@@ -419,13 +431,20 @@ impl HelpSubject {
         if name.eq_ignore_ascii_case("all") {
             return Some(HelpSubject::Everything);
         }
-        let find_one = |word: &str| {
-            find(word)
-                .map(HelpSubject::Command)
-                .or_else(|| topics::find(word).map(HelpSubject::Topic))
-        };
+
         // Names of several words are listed with dashes.
-        find_one(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find_one))
+        if let Some(subject) = HelpSubject::find_word(&name.replace(' ', "-")) {
+            return Some(subject);
+        }
+        name.split([' ', '-']).find_map(HelpSubject::find_word)
+    }
+
+    /// Finds the command with this name, or else the topic.
+    fn find_word(word: &str) -> Option<HelpSubject> {
+        match find(word) {
+            Some(spec) => Some(HelpSubject::Command(spec)),
+            None => topics::find(word).map(HelpSubject::Topic),
+        }
     }
 
     /// Returns the name of the command or topic that is nearest to `typed`.
@@ -440,6 +459,12 @@ pub fn find(name: &str) -> Option<&'static Spec> {
     SPECS.iter().find(|spec| spec.names().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
+/// Returns the keyword that equals `text`, ignoring case.
+fn find_keyword(text: &str, keywords: &[&str]) -> Option<String> {
+    let keyword = keywords.iter().find(|keyword| keyword.eq_ignore_ascii_case(text))?;
+    Some(keyword.to_string())
+}
+
 /// Returns the name or alias nearest to `typed`, if one is near.
 pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
@@ -448,13 +473,13 @@ pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
 /// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or
 /// `eventual`.
 pub(crate) fn level(name: &str) -> Option<Level> {
-    let is_named = |level: &Level| {
-        level_aliases(*level)
-            .into_iter()
-            .chain([level.name()])
-            .any(|known| known.eq_ignore_ascii_case(name))
-    };
-    Level::ALL.into_iter().find(is_named)
+    for level in Level::ALL {
+        let mut names = level_aliases(level).into_iter().chain([level.name()]);
+        if names.any(|known| known.eq_ignore_ascii_case(name)) {
+            return Some(level);
+        }
+    }
+    None
 }
 
 /// Returns the other names of a consistency level.

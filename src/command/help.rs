@@ -68,11 +68,7 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match subject {
         HelpSubject::Basics => basics(width),
-        HelpSubject::Engine => {
-            let commands =
-                ON_ENGINES.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
-            commands.chain([String::new()]).chain(fold(ABOUT_ENGINES, width, 0)).collect()
-        }
+        HelpSubject::Engine => engine_basics(width),
         HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Topic(topic) => {
@@ -87,14 +83,9 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 /// cluster.
 pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
-    let among = |specs: Vec<&Spec>| {
-        let lacking =
-            specs.into_iter().filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
-        flow("Simulated only: ", lacking.map(|spec| spec.name), ", ", width)
-    };
     match subject {
-        HelpSubject::Basics => among(BASICS.into_iter().filter_map(grammar::find).collect()),
-        HelpSubject::Everything => among(SPECS.iter().collect()),
+        HelpSubject::Basics => list_simulated(BASICS.into_iter().filter_map(grammar::find), width),
+        HelpSubject::Everything => list_simulated(SPECS.iter(), width),
         HelpSubject::Command(spec) => match RealCluster::Nodes.alternative(spec) {
             Some(instead) => {
                 fold(&format!("This command needs a simulated cluster.\nhint: {instead}"), width, 0)
@@ -105,12 +96,34 @@ pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> 
     }
 }
 
+/// Lists the commands among `specs` that live nodes do not support.
+fn list_simulated(specs: impl Iterator<Item = &'static Spec>, width: usize) -> Vec<String> {
+    let unsupported = specs.filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
+    flow("Simulated only: ", unsupported.map(|spec| spec.name), ", ", width)
+}
+
 /// Lists the basic commands, on one screen of 80 by 24.
 fn basics(width: usize) -> Vec<String> {
-    let commands =
-        BASICS.into_iter().filter_map(grammar::find).flat_map(|spec| listed(spec, width));
-    let more = MORE_HELP.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
-    commands.chain([String::new()]).chain(more).collect()
+    let mut lines = Vec::new();
+    for spec in BASICS.into_iter().filter_map(grammar::find) {
+        lines.extend(row(&spec.short_usage(), spec.brief, width));
+    }
+    lines.push(String::new());
+    for (usage, brief) in MORE_HELP {
+        lines.extend(row(usage, brief, width));
+    }
+    lines
+}
+
+/// Lists the basic commands of a real engine.
+fn engine_basics(width: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (usage, brief) in ON_ENGINES {
+        lines.extend(row(usage, brief, width));
+    }
+    lines.push(String::new());
+    lines.extend(fold(ABOUT_ENGINES, width, 0));
+    lines
 }
 
 /// Lists all commands under their headings, then the terms.
@@ -118,9 +131,9 @@ fn everything(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for group in HelpGroup::ALL {
         lines.push(group.heading().to_owned());
-        lines.extend(
-            SPECS.iter().filter(|spec| spec.group == group).flat_map(|spec| listed(spec, width)),
-        );
+        for spec in SPECS.iter().filter(|spec| spec.group == group) {
+            lines.extend(row(&spec.short_usage(), spec.brief, width));
+        }
         lines.push(String::new());
     }
 
@@ -129,10 +142,6 @@ fn everything(width: usize) -> Vec<String> {
     lines.push(String::new());
     lines.extend(fold(SYNTAX, width, 0));
     lines
-}
-
-fn listed(spec: &Spec, width: usize) -> Vec<String> {
-    row(&spec.short_usage(), spec.brief, width)
 }
 
 /// Formats a usage with its description, which moves to the next line if needed.

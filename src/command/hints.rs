@@ -199,68 +199,80 @@ impl<'a> Hints<'a> {
                 "start the nodes that should remain, or finish the removal with {removal}"
             );
         }
-        match (&lost.down[..], &lost.without_vote[..], &self.target) {
-            // A live node may not have heard of an appointment that another has made.
-            ([_, ..], _, Target::Prompt | Target::Client | Target::Node) => format!(
-                "{}, but never start a node that a forced removal has named",
-                self.restart_or_remove(&lost.down)
-            ),
-            ([_, ..], _, Target::Simulator(_)) => self.restart_or_remove(&lost.down),
-            ([], [voter, ..], Target::Client | Target::Node) => format!(
-                "no leader can restore the vote of {voter}, so stop it, remove it with {}, and let \
-                 it join with a new directory",
-                self.forced_removal(slice::from_ref(voter))
-            ),
-            ([], [voter, ..], _) => format!(
-                "no leader can restore the vote of {voter}, so give up on it with `kill {voter}; \
-                 removenode {voter} --force`"
-            ),
-            ([], [], Target::Simulator(obstacles)) => simulated::await_election(obstacles),
-            ([], [], _) => "try again in a few seconds".to_owned(),
+
+        if !lost.down.is_empty() {
+            let remedy = self.restart_or_remove(&lost.down);
+            return match self.target {
+                Target::Simulator(_) => remedy,
+                // A live node may not have heard of an appointment that another has made.
+                Target::Prompt | Target::Client | Target::Node => {
+                    format!("{remedy}, but never start a node that a forced removal has named")
+                }
+            };
+        }
+
+        if let Some(voter) = lost.without_vote.first() {
+            let remedy = match self.target {
+                Target::Simulator(_) | Target::Prompt => {
+                    format!("give up on it with `kill {voter}; removenode {voter} --force`")
+                }
+                Target::Client | Target::Node => format!(
+                    "stop it, remove it with {}, and let it join with a new directory",
+                    self.forced_removal(slice::from_ref(voter))
+                ),
+            };
+            return format!("no leader can restore the vote of {voter}, so {remedy}");
+        }
+
+        // No voter is down or has lost its vote, so the election only needs time.
+        match &self.target {
+            Target::Simulator(obstacles) => simulated::await_election(obstacles),
+            _ => "try again in a few seconds".to_owned(),
         }
     }
 
     /// Says how to bring nodes back.
-    fn restart(&self, nodes: &[String]) -> String {
+    fn restart(&self, names: &[String]) -> String {
         match &self.target {
-            Target::Simulator(obstacles) => match &simulated::reach(obstacles, nodes)[..] {
-                [] => self.wait(nodes),
+            Target::Simulator(obstacles) => match &simulated::end_faults(obstacles, names)[..] {
+                [] => self.wait(names),
                 commands => run(commands),
             },
             Target::Prompt => {
                 let commands: Vec<String> =
-                    nodes.iter().map(|node| format!("restart {node}")).collect();
+                    names.iter().map(|name| format!("restart {name}")).collect();
                 run(&commands)
             }
-            Target::Client | Target::Node => format!("start {} again", list(nodes)),
+            Target::Client | Target::Node => format!("start {} again", list(names)),
         }
     }
 
     /// Like [`Hints::restart`], but also offers to remove the nodes if they are all down.
-    fn restart_or_remove(&self, nodes: &[String]) -> String {
-        format!("{}{}", self.restart(nodes), self.or_remove(nodes))
+    fn restart_or_remove(&self, names: &[String]) -> String {
+        format!("{}{}", self.restart(names), self.or_remove(names))
     }
 
-    fn or_remove(&self, nodes: &[String]) -> String {
+    /// Returns a clause that offers a forced removal, or nothing if the simulator rules it out.
+    fn or_remove(&self, names: &[String]) -> String {
         if let Target::Simulator(obstacles) = &self.target
-            && !simulated::can_remove(obstacles, nodes)
+            && !simulated::can_remove(obstacles, names)
         {
             return String::new();
         }
-        let they = if nodes.len() == 1 { "it" } else { "they" };
-        let are = is_or_are(nodes.len());
-        format!(" (or, if {they} {are} lost for good, {})", self.forced_removal(nodes))
+        let they = if names.len() == 1 { "it" } else { "they" };
+        let are = is_or_are(names.len());
+        format!(" (or, if {they} {are} lost for good, {})", self.forced_removal(names))
     }
 
-    fn forced_removal(&self, nodes: &[String]) -> String {
+    fn forced_removal(&self, names: &[String]) -> String {
         let place = if matches!(self.target, Target::Node) { " in `kvsim client`" } else { "" };
-        format!("`removenode {} --force`{place}", nodes.join(" "))
+        format!("`removenode {} --force`{place}", names.join(" "))
     }
 
-    /// Says how to let the cluster catch up. In the simulator, that includes the `nodes`.
-    fn wait(&self, nodes: &[String]) -> String {
+    /// Says how to let the cluster catch up. In the simulator, that includes the named nodes.
+    fn wait(&self, names: &[String]) -> String {
         match &self.target {
-            Target::Simulator(obstacles) => run(&simulated::settle(obstacles, nodes)),
+            Target::Simulator(obstacles) => run(&simulated::settle(obstacles, names)),
             Target::Prompt | Target::Client | Target::Node => "wait a few seconds".to_owned(),
         }
     }
@@ -278,16 +290,19 @@ impl<'a> Hints<'a> {
 
     /// Returns the hint for a ring change that the node `label` has not responded to.
     fn reach_silent_node(&self, error: &Error, label: &str) -> String {
-        let nodes = [label.to_owned()];
+        let names = [label.to_owned()];
         // The fault may be elsewhere: a slow leader makes every node look silent.
-        let remedy = match (&self.target, error) {
-            (Target::Simulator(_), _) | (_, Error::ReceiverNotRestored { .. }) => self.wait(&nodes),
-            _ => format!("wait until {label} responds, or start it again"),
+        let is_simulated = matches!(self.target, Target::Simulator(_));
+        let remedy = if is_simulated || matches!(error, Error::ReceiverNotRestored { .. }) {
+            self.wait(&names)
+        } else {
+            format!("wait until {label} responds, or start it again")
         };
-        // A clear cannot go around a node.
+
+        // A clear needs every member, so it cannot succeed until a lost one is removed.
         let needs_node =
             matches!(error, Error::ClearNeedsNode { .. } | Error::ClearUnconfirmed { .. });
-        let removal = if needs_node { self.or_remove(&nodes) } else { String::new() };
+        let removal = if needs_node { self.or_remove(&names) } else { String::new() };
         format!("{remedy}{removal}, then try again")
     }
 
@@ -295,16 +310,18 @@ impl<'a> Hints<'a> {
         if gone.is_empty() {
             return "exit, and open the directory again with `--recover prefix`".to_owned();
         }
-        let restarts = gone.iter().map(|node| format!("restart {node}"));
-        let kills = gone.iter().map(|node| format!("kill {node}"));
-        let commands: Vec<String> =
-            restarts.chain(["advance 5s".to_owned()]).chain(kills).collect();
+
+        let mut commands: Vec<String> = gone.iter().map(|name| format!("restart {name}")).collect();
+        commands.push("advance 5s".to_owned());
+        commands.extend(gone.iter().map(|name| format!("kill {name}")));
         format!("{} so that the others learn of it, then try again", run(&commands))
     }
 
     fn storage(&self, error: &StorageError) -> String {
-        let has_disk_fault = matches!(&self.target, Target::Simulator(obstacles)
-            if obstacles.nodes.iter().any(|node| node.has_disk_fault));
+        let has_disk_fault = match &self.target {
+            Target::Simulator(obstacles) => obstacles.nodes.iter().any(|node| node.has_disk_fault),
+            _ => false,
+        };
         let hint = match error {
             StorageError::DiskFull { .. }
             | StorageError::NoRoom { .. }

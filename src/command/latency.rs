@@ -30,12 +30,16 @@ pub(super) fn read_with(
 
     // The name stays as it was typed, because a saved script repeats it.
     let name = escape::abbreviated(spec.strip_prefix(FILE_PREFIX).unwrap_or(spec).as_bytes());
-    let failure =
+    let file_error =
         |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
-    let text =
-        read_text(&path).map_err(|error| failure(error.to_string(), files::read_hint(&error)))?;
+
+    let text = read_text(&path)
+        .map_err(|error| file_error(error.to_string(), files::read_hint(&error)))?;
     Latency::measured(&name, &text).map_err(|error| {
         let problem = format!("line {} is invalid (expected {})", error.at, error.expected);
-        failure(problem, "write one latency in milliseconds per line, and start comments with `#`")
+        file_error(
+            problem,
+            "write one latency in milliseconds per line, and start comments with `#`",
+        )
     })
 }

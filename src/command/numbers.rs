@@ -41,7 +41,8 @@ pub(crate) fn significant(number: f64) -> String {
         99.95..1e15 => grouped(number.round() as u64),
         0.000_099_95..99.95 => {
             // The division allows for rounding up: 9.996 is shown as 10.0, not as 10.00.
-            let decimals = (2.0 - libm::log10(number / 0.9995).floor()) as usize;
+            let exponent = libm::log10(number / 0.9995).floor();
+            let decimals = (2.0 - exponent) as usize;
             format!("{number:.decimals$}")
         }
         _ => format!("{number:.2e}"),
@@ -100,6 +101,7 @@ pub(crate) fn duration_literal(time: Duration) -> String {
     }
 }
 
+/// Formats `number` in multiples of `unit`, rounded to one decimal: `1.3 ms`.
 fn tenths(number: u64, unit: u64, name: &str) -> String {
     let tenths = (u128::from(number) * 10 + u128::from(unit) / 2) / u128::from(unit);
     format!("{}.{} {name}", tenths / 10, tenths % 10)

@@ -35,8 +35,9 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
     let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
     let spec = spec.ok_or_else(|| unknown_command(&name, &words))?;
 
-    if spec.arguments.iter().any(|argument| argument.kind == ArgKind::Command) && words.len() > 1 {
-        // A topic may have several words: help stale read.
+    // A topic is one argument, but may have several words: `help stale read`.
+    let takes_topic = spec.arguments.iter().any(|argument| argument.kind == ArgKind::Command);
+    if takes_topic && words.len() > 1 {
         let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
         words = vec![Word { bytes: topic, quoted: true }];
     }
@@ -53,28 +54,34 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
         return shell_command(typed, arguments);
     }
 
-    let words: Vec<String> =
-        arguments.chunks(1).map(joined).take_while(|word| word.len() <= MAX_REPEATED).collect();
-    if let Some(line) = suggest::from_redis(&typed, &words) {
-        return UsageError::UnknownCommand { typed, meant: Some(line) };
-    }
-    if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
-        return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
+    let suggestion = suggest_line(&typed, arguments);
+    UsageError::UnknownCommand { typed, suggestion }
+}
+
+/// Guesses the line that the user meant by the unknown command `typed`.
+fn suggest_line(typed: &str, arguments: &[Word]) -> Option<String> {
+    // A Redis command is translated with its arguments, up to the first one that is too long.
+    let words = arguments.iter().map(|word| word.as_typed().into_owned());
+    let short_words: Vec<String> = words.take_while(|word| word.len() <= MAX_REPEATED).collect();
+    if let Some(line) = suggest::from_redis(typed, &short_words) {
+        return Some(line);
     }
 
-    let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
-    let meant = command.map(|command| {
-        // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
-        let arguments =
-            arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
-        suggestion(command, arguments.cloned())
-    });
-    UsageError::UnknownCommand { typed, meant }
+    let command = match suggest::synonym(typed) {
+        Some(command) => command,
+        None if topics::find(typed).is_some() => return Some(format!("help {typed}")),
+        None => grammar::nearest(typed)?,
+    };
+
+    // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
+    let arguments =
+        arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
+    Some(with_arguments(command, arguments.cloned()))
 }
 
 /// Returns `command` with the `arguments`, or only its name if that line is long or would not
 /// parse.
-fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
+fn with_arguments(command: &str, arguments: impl Iterator<Item = Word>) -> String {
     let name = Word { bytes: command.into(), quoted: false };
     let words: Vec<Word> = std::iter::once(name).chain(arguments).collect();
     let line = joined(&words);
@@ -98,8 +105,8 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
     if let Some((first, rest)) = words.split_first() {
         let command = first.as_typed();
         if grammar::find(&command).is_some() {
-            let meant = suggestion(&command, rest.iter().cloned());
-            return UsageError::UnknownCommand { typed, meant: Some(meant) };
+            let suggestion = Some(with_arguments(&command, rest.iter().cloned()));
+            return UsageError::UnknownCommand { typed, suggestion };
         }
     }
 

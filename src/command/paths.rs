@@ -10,12 +10,18 @@ pub(crate) fn is_stream(path: &Path) -> bool {
 
 /// Expands a leading `~/` to the home directory, if that is known.
 pub(crate) fn expand_home(name: &str) -> String {
-    let rest = name
-        .strip_prefix('~')
-        .filter(|rest| rest.is_empty() || rest.starts_with(path::is_separator));
-    let Some(rest) = rest else { return name.to_owned() };
-    let home = std::env::home_dir().filter(|home| home.is_absolute());
-    home.and_then(|home| Some(home.to_str()?.to_owned() + rest)).unwrap_or_else(|| name.to_owned())
+    let Some(rest) = name.strip_prefix('~') else { return name.to_owned() };
+
+    // `~alice` is an ordinary file name.
+    let means_home = rest.is_empty() || rest.starts_with(path::is_separator);
+    if means_home
+        && let Some(home) = std::env::home_dir()
+        && home.is_absolute()
+        && let Some(home) = home.to_str()
+    {
+        return format!("{home}{rest}");
+    }
+    name.to_owned()
 }
 
 /// Returns the file that a value such as `file:~/times.txt` names, if it names one.

@@ -26,6 +26,7 @@ pub(crate) fn target() -> ProgressDrawTarget {
     )
 }
 
+/// A terminal that returns the cursor to the first column after each draw.
 #[derive(Debug)]
 struct StatusLine(Term);
 

@@ -454,8 +454,8 @@ impl Response {
     /// unsolved exercise.
     pub fn ok(&self) -> bool {
         match self {
-            Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
-            Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
+            Response::PutMany(results) => results.iter().all(|key| key.result.is_ok()),
+            Response::GetMany(results) => results.iter().all(|key| key.result.is_ok()),
             Response::Zone { results, .. } => results.iter().all(|node| node.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
@@ -466,7 +466,7 @@ impl Response {
             }
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Benchmarked { succeeded, .. } => *succeeded,
-            Response::Live(answer) => answer.ok(),
+            Response::Live(response) => response.ok(),
             _ => true,
         }
     }
@@ -475,7 +475,7 @@ impl Response {
     pub(crate) fn dumped_lines(&self) -> Option<&[u8]> {
         match self {
             Response::Dumped { lines, .. } => lines.as_deref(),
-            Response::Live(answer) => answer.dumped_lines(),
+            Response::Live(response) => response.dumped_lines(),
             _ => None,
         }
     }
@@ -503,7 +503,7 @@ impl Response {
             Response::Keys { notes, .. }
             | Response::Count { notes, .. }
             | Response::Saved { notes, .. } => notes,
-            Response::Live(answer) => answer.notes(),
+            Response::Live(response) => response.notes(),
             _ => &[],
         }
     }

@@ -31,11 +31,11 @@ pub(crate) struct ScriptHeader {
 }
 
 impl ScriptHeader {
-    /// Applies the given flags on top of `usual`.
-    pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
-        let sync = self.sync.unwrap_or(usual.sync);
-        let cache_entries = self.cache_entries.unwrap_or(usual.cache_entries);
-        ClusterConfig { sync, cache_entries, ..self.cluster.config(usual) }
+    /// Applies the given flags on top of `defaults`.
+    pub(crate) fn config(&self, defaults: ClusterConfig) -> ClusterConfig {
+        let sync = self.sync.unwrap_or(defaults.sync);
+        let cache_entries = self.cache_entries.unwrap_or(defaults.cache_entries);
+        ClusterConfig { sync, cache_entries, ..self.cluster.config(defaults) }
     }
 }
 
@@ -49,7 +49,9 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader
     }
     let Ok(file) = std::fs::File::open(path) else { return Ok(ScriptHeader::default()) };
 
-    for line in BufReader::new(file.take(MAX_HEADER)).split(b'\n').map_while(Result::ok) {
+    // Search the comments at the start of the script.
+    let reader = BufReader::new(file.take(MAX_HEADER));
+    for line in reader.split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
         // Some editors begin a file with a byte order mark.
         let line = line.trim_start_matches('\u{feff}');
@@ -74,10 +76,11 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
         }
         parse_latency(text)
     };
-    let line =
+
+    let command =
         Command::new("with").no_binary_name(true).disable_help_flag(true).args_override_self(true);
     let mut parser =
-        ScriptHeader::augment_args(line).mut_args(|flag| match flag.get_id().as_str() {
+        ScriptHeader::augment_args(command).mut_args(|flag| match flag.get_id().as_str() {
             "latency" => flag.value_parser(confined_latency.clone()),
             // Otherwise the -1 of `--nodes -1` would be reported as an unknown flag.
             _ => flag.allow_negative_numbers(true),
@@ -97,14 +100,16 @@ fn describe(error: &clap::Error, parser: &Command) -> String {
     // clap names a flag together with its placeholder: `--nodes <N>`.
     let argument = context(ContextKind::InvalidArg);
     let flag = escape::abbreviated(argument.split(' ').next().unwrap_or_default().as_bytes());
+
     if error.kind() == ErrorKind::UnknownArgument {
-        let taken: Vec<_> = parser
+        let known_flags: Vec<_> = parser
             .get_arguments()
             .filter_map(|flag| Some(format!("`--{}`", flag.get_long()?)))
             .collect();
-        return format!("`# with:` does not take '{flag}', only {}", list(&taken));
+        return format!("`# with:` does not take '{flag}', only {}", list(&known_flags));
     }
 
+    // The source is the error of the value parser, which runs only if there is a value.
     let Some(reason) = error.source() else {
         return format!("`# with:` needs a value for `{flag}`");
     };

@@ -53,23 +53,26 @@ pub(crate) fn sync(text: &str) -> Result<SyncPolicy, String> {
 
 /// Parses the size of a cache.
 pub(crate) fn cache_entries(text: &str) -> Result<usize, &'static str> {
-    let entries = units::count(text)
-        .or(units::whole_number(text))
-        .filter(|entries| *entries <= MAX_CACHE_ENTRIES);
-    entries.map(|entries| entries as usize).ok_or("expected a number of values from 0 to 10M")
+    match units::count(text).or(units::whole_number(text)) {
+        Some(entries) if entries <= MAX_CACHE_ENTRIES => Ok(entries as usize),
+        _ => Err("expected a number of values from 0 to 10M"),
+    }
 }
 
 /// Parses the timeout of a request.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = units::duration(text)
-        .filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
-    timeout.ok_or_else(|| "expected a duration from `1us` to `1h`".to_owned())
+    match units::duration(text) {
+        Some(timeout) if (Duration::from_micros(1)..=MAX_TIMEOUT).contains(&timeout) => Ok(timeout),
+        _ => Err("expected a duration from `1us` to `1h`".to_owned()),
+    }
 }
 
 /// Parses a number of virtual nodes.
 pub(crate) fn vnodes(text: &str) -> Result<u16, String> {
-    let vnodes = text.parse().ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
-    vnodes.ok_or_else(|| format!("expected a number of virtual nodes from 1 to {MAX_VNODES}"))
+    match text.parse() {
+        Ok(vnodes) if (1..=MAX_VNODES).contains(&vnodes) => Ok(vnodes),
+        _ => Err(format!("expected a number of virtual nodes from 1 to {MAX_VNODES}")),
+    }
 }
 
 const OFF: &str = "off";

@@ -117,7 +117,8 @@ impl<'a> Statements<'a> {
         let mut words = Vec::new();
         let mut commented = false;
         while let Some(&byte) = self.rest.first() {
-            // Before the first word, these two are skipped like spaces, so no statement is empty.
+            // `;` and a newline end a statement. Before its first word they are skipped like
+            // spaces, so that no statement is empty.
             if matches!(byte, b';' | b'\n') && !words.is_empty() {
                 break;
             }
@@ -146,6 +147,7 @@ impl<'a> Statements<'a> {
         Ok(Some(Statement { words, commented }))
     }
 
+    /// Reads one word: an unquoted part, a quoted part, or the first followed by the second.
     fn word(&mut self) -> Result<Word, UsageError> {
         // Read up to the first quote of either kind.
         let mut bytes =
@@ -155,28 +157,34 @@ impl<'a> Statements<'a> {
         if !opens_quote {
             bytes.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
         }
-        let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else {
+
+        let Some(&quote @ (b'"' | b'\'')) = self.rest.first() else {
             return Ok(Word { bytes, quoted: false });
         };
+        bytes.extend(self.quoted_text(quote)?);
+        Ok(Word { bytes, quoted: true })
+    }
 
-        // The rest of the word is quoted, and only double quotes have escapes.
-        let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
-        let (text, rest) = if *quote == b'"' {
-            let (text, rest) = escape::unquote(*quote, inner).ok_or_else(unclosed)?;
+    /// Reads from an opening `quote` to the closing one, which must end the word. Returns the text
+    /// between them. Only double quotes have escapes.
+    fn quoted_text(&mut self, quote: u8) -> Result<Vec<u8>, UsageError> {
+        let inner = &self.rest[1..];
+        let unclosed = || UsageError::UnclosedQuote { quote: char::from(quote) };
+        let (text, rest) = if quote == b'"' {
+            let (text, rest) = escape::unquote(quote, inner).ok_or_else(unclosed)?;
             let closing_quote = inner.len() - rest.len() - 1;
             check_escapes(&inner[..closing_quote])?;
             (text, rest)
         } else {
-            let end = inner.iter().position(|byte| byte == quote).ok_or_else(unclosed)?;
+            let end = inner.iter().position(|byte| *byte == quote).ok_or_else(unclosed)?;
             (inner[..end].to_vec(), &inner[end + 1..])
         };
-        if !ends_word(rest) {
-            return Err(UsageError::TextAfterQuote { quote: char::from(*quote) });
-        }
 
-        bytes.extend(text);
+        if !ends_word(rest) {
+            return Err(UsageError::TextAfterQuote { quote: char::from(quote) });
+        }
         self.rest = rest;
-        Ok(Word { bytes, quoted: true })
+        Ok(text)
     }
 
     /// Takes bytes until `is_end` is true for the remaining ones, or none remain.

@@ -93,14 +93,17 @@ pub(crate) fn nearest<'a>(
     }
 
     let typed = typed.to_lowercase();
-    let distance = |word: &str| {
-        strsim::osa_distance(&typed, word) as f64 / word.chars().count().max(length) as f64
-    };
-    let near = candidates
-        .into_iter()
-        .map(|word| (word, distance(word)))
-        .filter(|(_, distance)| *distance <= 0.4);
-    near.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(word, _)| word)
+    let mut best = None;
+    let mut best_distance = f64::INFINITY;
+    for word in candidates {
+        let longer_length = word.chars().count().max(length);
+        let distance = strsim::osa_distance(&typed, word) as f64 / longer_length as f64;
+        if distance <= 0.4 && distance < best_distance {
+            best = Some(word);
+            best_distance = distance;
+        }
+    }
+    best
 }
 
 #[cfg(test)]

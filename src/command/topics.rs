@@ -31,10 +31,11 @@ pub(crate) static TOPICS: LazyLock<Vec<Topic>> = LazyLock::new(|| {
 
 /// Reads a section of the glossary: names, text, example and page, a paragraph each.
 fn read(section: &'static str) -> Option<Topic> {
-    let [names, text, example, more] = section.split("\n\n").collect::<Vec<_>>()[..] else {
-        return None;
-    };
+    let paragraphs: Vec<&str> = section.split("\n\n").collect();
+    let [names, text, example, more] = paragraphs[..] else { return None };
+
     let example = example.trim_matches('`');
+    // The page is the last word of the section.
     let page = more.rsplit(' ').next()?.trim_matches(['`', '\n']);
     Some(Topic { names: names.split(", ").collect(), page, text: text.replace('\n', " "), example })
 }

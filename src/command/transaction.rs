@@ -37,12 +37,12 @@ pub(super) fn control(
     let runs_transactions = backend.runs_transactions();
     let open = backend.open_transactions()?;
     // Without transaction support, only allow cleaning up after a rejected `begin`.
-    if !runs_transactions
-        && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty())
-    {
+    let is_begin = matches!(command, TransactionCommand::Begin { .. });
+    if !runs_transactions && (is_begin || open.names().is_empty()) {
         return Err(unsupported("a transaction").into());
     }
 
+    // A transaction cannot be used while its commit is in flight.
     if let TransactionCommand::Begin { name: Some(name) }
     | TransactionCommand::Switch { name: Some(name) }
     | TransactionCommand::Abort { name: Some(name) }
@@ -74,13 +74,13 @@ pub(super) fn control(
             TransactionResponse::Aborted { name, writes, current }
         }
         TransactionCommand::Commit { name, options } => {
-            let sent = end_for_commit(backend, name)?;
-            return commit(backend, sent, &options);
+            let attempt = end_for_commit(backend, name)?;
+            return commit(backend, attempt, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
             let cluster = backend.simulator().ok_or_else(|| unsupported("virtual time"))?;
-            let sent = end_for_commit(cluster, name)?;
-            return explain(cluster, sent, &options, verbose);
+            let attempt = end_for_commit(cluster, name)?;
+            return explain(cluster, attempt, &options, verbose);
         }
     };
     Ok(Response::Transaction(response))
@@ -88,15 +88,23 @@ pub(super) fn control(
 
 /// Closes the transaction of this name, or else the current one.
 fn end(open: &mut OpenTransactions, name: Option<String>) -> Result<OpenTransaction, UsageError> {
-    let chosen = name.clone().or(open.current().map(str::to_owned));
-    let ended = chosen.and_then(|name| open.end(&name));
-    ended.ok_or_else(|| no_transaction(open, name))
+    let target = name.clone().or(open.current().map(str::to_owned));
+    if let Some(target) = target
+        && let Some(transaction) = open.end(&target)
+    {
+        return Ok(transaction);
+    }
+    Err(no_transaction(open, name))
 }
 
+/// Returns the error for a transaction that is not open. If the user may mean one whose commit was
+/// indeterminate, the error names it.
 fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
-    let mut unknown = open.indeterminate_names().into_iter();
-    let indeterminate = unknown.rfind(|unknown| name.as_ref().is_none_or(|name| name == unknown));
-    UsageError::NoTransaction { name, open: open.names(), indeterminate }
+    let mut candidates = open.indeterminate_names();
+    if let Some(name) = &name {
+        candidates.retain(|candidate| candidate == name);
+    }
+    UsageError::NoTransaction { name, open: open.names(), indeterminate: candidates.pop() }
 }
 
 /// Closes a transaction for commit, or retrieves an indeterminate one to retry. Fails with E141 if
@@ -104,24 +112,24 @@ fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
 fn end_for_commit(
     backend: &mut impl Backend,
     name: Option<String>,
-) -> Result<Commit, CommandError> {
+) -> Result<CommitAttempt, CommandError> {
     let open = backend.open_transactions()?;
     if let Some(name) = &name
         && let Some(transaction) = open.take_indeterminate(name)
     {
-        return Ok(Commit { name: name.clone(), transaction, is_repeat: true });
+        return Ok(CommitAttempt { name: name.clone(), transaction, is_repeat: true });
     }
 
     let OpenTransaction { name, draft, failed_step, .. } = end(open, name)?;
     match failed_step {
-        None => Ok(Commit { name, transaction: draft.into_transaction(), is_repeat: false }),
+        None => Ok(CommitAttempt { name, transaction: draft.into_transaction(), is_repeat: false }),
         Some(step) => {
-            let aborted = Diagnostic::new(
+            let diagnostic = Diagnostic::new(
                 ErrorCode::StepFailed,
                 format!("{name} is aborted because {}", failure_of(&step)),
             );
-            let hint = advice(backend, "run `begin`, and repeat all its steps");
-            Err(aborted.unchanged().hint(hint).into())
+            let hint = begin_again_hint(backend, "run `begin`, and repeat all its steps");
+            Err(diagnostic.unchanged().hint(hint).into())
         }
     }
 }
@@ -132,17 +140,17 @@ fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), CommandError> {
     let Some(name) = open.current() else { return Ok(()) };
     let Some(step) = open.failed_step() else { return Ok(()) };
 
-    let refused = Diagnostic::new(
+    let diagnostic = Diagnostic::new(
         ErrorCode::StepFailed,
         format!("{name} takes no more steps because {}", failure_of(step)),
     );
-    let hint = format!("run `abort`, then {}", advice(backend, "`begin` again"));
-    Err(refused.hint(hint).into())
+    let hint = format!("run `abort`, then {}", begin_again_hint(backend, "`begin` again"));
+    Err(diagnostic.hint(hint).into())
 }
 
-/// Returns the `usual` advice to begin again, unless the backend lacks transactions.
-fn advice(backend: &mut impl Backend, usual: &'static str) -> &'static str {
-    if backend.runs_transactions() { usual } else { WITHOUT_TRANSACTIONS }
+/// Returns `hint`, which says to begin again, unless the backend lacks transactions.
+fn begin_again_hint(backend: &mut impl Backend, hint: &'static str) -> &'static str {
+    if backend.runs_transactions() { hint } else { WITHOUT_TRANSACTIONS }
 }
 
 fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
@@ -153,23 +161,24 @@ fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
 }
 
 /// A closed transaction, ready to send.
-struct Commit {
+struct CommitAttempt {
     name: String,
     transaction: Transaction,
     /// True if an earlier attempt was indeterminate.
     is_repeat: bool,
 }
 
+/// Sends a commit and waits for its result. An empty transaction needs no request.
 fn commit(
     backend: &mut impl CommandBackend,
-    sent: Commit,
+    attempt: CommitAttempt,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
-    let reply = match KeyRequest::transaction(sent.transaction.clone(), options) {
+    let reply = match KeyRequest::transaction(attempt.transaction.clone(), options) {
         Some(request) => backend.call(request),
         None => Ok(OpReport::Committed(TransactionReport::default())),
     };
-    conclude(backend, sent, reply)
+    conclude(backend, attempt, reply)
 }
 
 /// Returns the response to a commit that `goto` had left in flight.
@@ -180,16 +189,17 @@ pub(super) fn conclude_stopped(
     reply: Result<OpReport, Error>,
 ) -> Result<Response, CommandError> {
     let is_repeat = backend.open_transactions()?.take_in_flight(&name);
-    conclude(backend, Commit { name, transaction, is_repeat }, reply)
+    conclude(backend, CommitAttempt { name, transaction, is_repeat }, reply)
 }
 
+/// Turns the reply to a commit into a response or an error.
 fn conclude(
     backend: &mut impl CommandBackend,
-    sent: Commit,
+    attempt: CommitAttempt,
     reply: Result<OpReport, Error>,
 ) -> Result<Response, CommandError> {
-    let report = reply.map_err(|error| sent.on_error(backend, &error))?.into_committed();
-    let Commit { name, transaction, .. } = sent;
+    let report = reply.map_err(|error| attempt.on_error(backend, &error))?.into_committed();
+    let CommitAttempt { name, transaction, .. } = attempt;
     let reads = transaction.conditions.len();
     let writes = transaction.writes.len();
     let current = backend.open_transactions()?.current().map(str::to_owned);
@@ -202,25 +212,30 @@ fn conclude(
     }))
 }
 
+/// Like [`commit`], but returns the trace of the request.
 fn explain(
     cluster: &mut Cluster,
-    sent: Commit,
+    attempt: CommitAttempt,
     options: &RequestOptions,
     verbose: bool,
 ) -> Result<Response, CommandError> {
-    let Some(request) = KeyRequest::transaction(sent.transaction.clone(), options) else {
-        return commit(cluster, sent, options);
+    let Some(request) = KeyRequest::transaction(attempt.transaction.clone(), options) else {
+        return commit(cluster, attempt, options);
     };
+
     let key = request.key.bytes().to_vec();
     let started = cluster.now();
-    let id = cluster.start(request).map_err(|error| sent.on_error(cluster, &error))?;
+    let id = cluster.start(request).map_err(|error| attempt.on_error(cluster, &error))?;
     let reply = cluster.wait_for(id);
-    let failure = reply.as_ref().err().map(|error| sent.on_error(cluster, error).diagnostic());
+    let failure = match &reply {
+        Ok(_) => None,
+        Err(error) => Some(attempt.on_error(cluster, error).diagnostic()),
+    };
+
     let explanation = Box::new(cluster.records().explain_request(id, &key, started, reply)?);
-    let operation = OperationKind::Transaction;
     Ok(Response::Explained {
-        operation,
-        key: sent.name.into_bytes(),
+        operation: OperationKind::Transaction,
+        key: attempt.name.into_bytes(),
         put: None,
         explanation,
         failure,
@@ -228,7 +243,7 @@ fn explain(
     })
 }
 
-impl Commit {
+impl CommitAttempt {
     /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
     fn on_error(&self, backend: &mut impl CommandBackend, error: &Error) -> CommandError {
         let name = &self.name;
@@ -245,48 +260,68 @@ impl Commit {
         }
 
         let cause = Hints::new(backend).diagnose(error);
-        // An earlier attempt may have committed, so a failed retry is still indeterminate.
-        let unknown = |message: String| Diagnostic {
-            is_indeterminate: true,
-            ..Diagnostic::new(ErrorCode::Timeout, message)
-        };
+        if error.is_indeterminate() {
+            self.keep_for_repeat(backend);
+            let hint = format!("do not `begin` again, but {}", self.repeat_hint());
+            return cause.context(name).hint(hint).into();
+        }
+
+        // This attempt had no effect. For a first attempt, that settles the outcome.
+        if self.is_repeat {
+            self.on_failed_repeat(backend, error, cause).into()
+        } else {
+            aborted(name, error, cause).into()
+        }
+    }
+
+    /// Rewords the error of a repeat that had no effect. The outcome is still indeterminate,
+    /// because the earlier attempt may have committed.
+    fn on_failed_repeat(
+        &self,
+        backend: &mut impl CommandBackend,
+        error: &Error,
+        cause: Diagnostic,
+    ) -> Diagnostic {
+        let summary;
+        let hint;
+        if error.code() == ErrorCode::ConditionFailed {
+            // Another repeat would fail the same condition, so the transaction is not kept.
+            summary = "was not repeated";
+            hint =
+                "its earlier commit or another client has changed that key, so read its keys in \
+                    a new transaction, and redo it only if they lack its writes and no other \
+                    client writes them (see `kvsim guide transactions`)"
+                    .to_owned();
+        } else {
+            self.keep_for_repeat(backend);
+            summary = "its repeat has failed";
+            hint = match &cause.hint {
+                Some(remedy) => format!("{remedy}, then {}", self.repeat_hint()),
+                None => self.repeat_hint(),
+            };
+        }
+
+        let message =
+            format!("{} may have committed already, and {summary}: {}", self.name, cause.message);
+        let timeout = Diagnostic::new(ErrorCode::Timeout, message);
+        Diagnostic { is_indeterminate: true, ..timeout }.hint(hint)
+    }
+
+    /// Keeps the transaction, so that `commit NAME` can send it again.
+    fn keep_for_repeat(&self, backend: &mut impl Backend) {
+        if let Ok(open) = backend.open_transactions() {
+            open.keep_indeterminate(self.name.clone(), self.transaction.clone());
+        }
+    }
+
+    /// Says how to repeat the commit, and whether that is safe.
+    fn repeat_hint(&self) -> String {
         let effect = if self.transaction.applies_at_most_once() {
             "which cannot apply it twice"
         } else {
             "which may write the same values a second time, also over later writes"
         };
-        let repeat = format!("repeat it with `commit {}`, {effect}", escape::word(name.as_bytes()));
-
-        let diagnostic = if error.is_indeterminate() {
-            cause.context(name).hint(format!("do not `begin` again, but {repeat}"))
-        } else if !self.is_repeat {
-            return aborted(name, error, cause).into();
-        } else if error.code() == ErrorCode::ConditionFailed {
-            let message = format!(
-                "{name} may have committed already, and was not repeated: {}",
-                cause.message
-            );
-            let hint = "its earlier commit or another client has changed that key, so read its \
-                        keys in a new transaction, and redo it only if they lack its writes and no \
-                        other client writes them (see `kvsim guide transactions`)";
-            return unknown(message).hint(hint).into();
-        } else {
-            let first = match cause.hint {
-                Some(hint) => format!("{hint}, then "),
-                None => String::new(),
-            };
-            let message = format!(
-                "{name} may have committed already, and its repeat has failed: {}",
-                cause.message
-            );
-            unknown(message).hint(format!("{first}{repeat}"))
-        };
-
-        // The outcome is still unknown, so keep the transaction for `commit NAME`.
-        if let Ok(open) = backend.open_transactions() {
-            open.keep_indeterminate(name.clone(), self.transaction.clone());
-        }
-        diagnostic.into()
+        format!("repeat it with `commit {}`, {effect}", escape::word(self.name.as_bytes()))
     }
 }
 
@@ -332,6 +367,7 @@ pub(crate) fn step_text(command: &Command) -> Option<String> {
     }
 }
 
+/// Returns the text of a key command, as errors quote it.
 fn without_flags(command: &DataCommand) -> String {
     match command {
         DataCommand::Get { key, .. } => short_line("get", [&key[..]]),
@@ -421,13 +457,13 @@ fn run_step<B: Backend>(
     step: impl FnOnce(&mut B) -> Result<Response, CommandError>,
 ) -> Result<Response, CommandError> {
     check_not_spoiled(backend)?;
-    let answer = step(backend);
-    if let Err(error) = &answer {
+    let result = step(backend);
+    if let Err(error) = &result {
         backend
             .open_transactions()?
             .spoil(Spoils::Current, &FailedStep { text, code: error.code() });
     }
-    answer
+    result
 }
 
 /// A backend that has a current transaction.
@@ -436,6 +472,7 @@ struct InTransaction<'a, B> {
 }
 
 impl<B: Backend> InTransaction<'_, B> {
+    /// Runs a key command, and returns the keys that it has read or buffered.
     fn access(&mut self, command: DataCommand) -> Result<Vec<KeyAccess>, CommandError> {
         Ok(match command {
             DataCommand::Get { key, options, .. } | DataCommand::Exists { key, options } => {
@@ -482,6 +519,7 @@ impl<B: Backend> InTransaction<'_, B> {
         Ok(KeyAccess { key, value, is_write: false })
     }
 
+    /// Buffers puts, and a delete for each value that is `None`.
     fn write(
         &mut self,
         pairs: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -515,11 +553,12 @@ impl<B: Backend> InTransaction<'_, B> {
 
         let mut accesses = Vec::new();
         for (key, write) in writes {
-            accesses.push(self.add(key, write)?);
+            accesses.push(self.buffer(key, write)?);
         }
         Ok(accesses)
     }
 
+    /// Reads a key, and buffers the result of a conditional write or an increment on that value.
     fn change(
         &mut self,
         key: Vec<u8>,
@@ -528,13 +567,14 @@ impl<B: Backend> InTransaction<'_, B> {
     ) -> Result<KeyAccess, Error> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
+
         self.read(&key, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })?;
         let changed = self.draft()?.changed(&key, change, options.ttl.map(Into::into));
         let write = changed.map_err(|reason| Error::unchanged(&key, reason))?;
-        self.add(key, write)
+        self.buffer(key, write)
     }
 
-    fn add(&mut self, key: Key, write: KeyWrite) -> Result<KeyAccess, Error> {
+    fn buffer(&mut self, key: Key, write: KeyWrite) -> Result<KeyAccess, Error> {
         let access =
             KeyAccess { key: key.bytes().to_vec(), value: write.value.clone(), is_write: true };
         self.draft_mut()?.write(key, write);

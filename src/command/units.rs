@@ -84,10 +84,15 @@ pub fn size(text: &str) -> Option<u64> {
 /// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means
 /// bits.
 pub(crate) fn bandwidth(text: &str) -> Option<u64> {
-    match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
-        Some(bits) => size(&format!("{bits}B")).map(|bits| bits / 8),
-        None => size(&format!("{}B", text.strip_suffix("B/s")?)),
+    // Bits have the same prefixes as bytes, so both are parsed as a size.
+    for unit in ["bit/s", "bit", "bps"] {
+        if let Some(amount) = text.strip_suffix(unit) {
+            let bits = size(&format!("{amount}B"))?;
+            return Some(bits / 8);
+        }
     }
+    let amount = text.strip_suffix("B/s")?;
+    size(&format!("{amount}B"))
 }
 
 /// Parses `90/10` as the share of the first number in the sum: 0.9.

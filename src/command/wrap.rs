@@ -48,13 +48,17 @@ pub(crate) fn flow(
     let mut lines = Vec::new();
     let mut line = prefix.to_owned();
     for (nth, item) in items.into_iter().enumerate() {
-        if nth > 0 && line.len() + separator.len() + item.as_ref().len() + end.len() > width {
-            lines.push(line + end);
-            line = " ".repeat(prefix.len());
-        } else if nth > 0 {
-            line += separator;
+        let item = item.as_ref();
+        if nth > 0 {
+            let fits = line.len() + separator.len() + item.len() + end.len() <= width;
+            if fits {
+                line += separator;
+            } else {
+                lines.push(line + end);
+                line = " ".repeat(prefix.len());
+            }
         }
-        line += item.as_ref();
+        line += item;
     }
     lines.push(line);
     lines
@@ -66,11 +70,16 @@ pub(crate) fn clipped(label: &str, width: usize) -> String {
     if measure_text_width(&label) <= width {
         return label;
     }
-    // The last column is left for the ellipsis.
-    let starts = label.char_indices().map(|(end, _)| &label[..end]);
-    let longest =
-        starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default();
-    format!("{longest}…")
+
+    // Keep the longest prefix that leaves the last column for the ellipsis.
+    let mut prefix = "";
+    for (end, _) in label.char_indices() {
+        if measure_text_width(&label[..end]) >= width {
+            break;
+        }
+        prefix = &label[..end];
+    }
+    format!("{prefix}…")
 }
 
 /// Returns the number of columns of the widest text.

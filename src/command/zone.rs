@@ -18,19 +18,19 @@ pub(crate) fn unsupported() -> Error {
     Error::Unsupported { what: "a zone", on: "real nodes", instead: None }
 }
 
-/// Replaces each zone among `names` with its nodes.
+/// Replaces each zone among `words` with the names of its nodes.
 pub(super) fn expand(
     backend: &mut impl CommandBackend,
-    names: Vec<String>,
+    words: Vec<String>,
 ) -> Result<Vec<String>, Error> {
-    let mut nodes = Vec::new();
-    for name in names {
-        match named_by(&name) {
-            Some(zone) => nodes.extend(select(backend, &zone, |_| true)?),
-            None => nodes.push(name),
+    let mut names = Vec::new();
+    for word in words {
+        match named_by(&word) {
+            Some(zone) => names.extend(select(backend, &zone, |_| true)?),
+            None => names.push(word),
         }
     }
-    Ok(nodes)
+    Ok(names)
 }
 
 /// Calls `kill_node` for each running node of a zone.
@@ -39,16 +39,16 @@ pub(super) fn kill<B: CommandBackend>(
     zone: String,
     kill_node: impl Fn(&mut B, String) -> Result<Response, Error>,
 ) -> Result<Response, Error> {
-    let nodes = select(backend, &zone, |state| state != NodeState::Down)?;
-    if nodes.is_empty() {
+    let names = select(backend, &zone, |state| state != NodeState::Down)?;
+    if names.is_empty() {
         return Err(Error::ZoneDown { zone });
     }
 
     let mut results = Vec::new();
-    for node in nodes {
-        let result = kill_node(backend, node.clone());
+    for name in names {
+        let result = kill_node(backend, name.clone());
         let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
-        results.push(NodeResult { node, result });
+        results.push(NodeResult { node: name, result });
     }
     Ok(Response::Zone { zone, results, notes: Vec::new() })
 }
@@ -59,33 +59,33 @@ pub(super) fn restart(
     zone: String,
     progress: ProgressFn<'_>,
 ) -> Result<Response, Error> {
-    let nodes = select(backend, &zone, |state| state == NodeState::Down || state.has_failed_log())?;
-    if nodes.is_empty() {
+    let names = select(backend, &zone, |state| state == NodeState::Down || state.has_failed_log())?;
+    if names.is_empty() {
         return Err(Error::ZoneUp { zone });
     }
 
     let restarted = simulator(backend)?
-        .restart_together(&nodes, &mut |percent| progress(Milestone::Percent(percent)));
+        .restart_together(&names, &mut |percent| progress(Milestone::Percent(percent)));
     let mut results = Vec::new();
     let mut notes = Vec::new();
-    for (node, mut result) in nodes.into_iter().zip(restarted) {
+    for (name, mut result) in names.into_iter().zip(restarted) {
         if let Ok(AdminResult::Restarted(report)) = &mut result {
             notes.extend(mem::take(&mut report.notes));
         }
         let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
-        results.push(NodeResult { node, result: result.map(Response::Admin) });
+        results.push(NodeResult { node: name, result: result.map(Response::Admin) });
     }
     Ok(Response::Zone { zone, results, notes })
 }
 
-/// Returns the nodes of a zone whose state `is_wanted`.
+/// Returns the names of the nodes in a zone whose state `is_wanted`.
 fn select(
     backend: &mut impl CommandBackend,
     zone: &str,
     is_wanted: impl Fn(NodeState) -> bool,
 ) -> Result<Vec<String>, Error> {
     let nodes = simulator(backend)?.inspect().zone(zone)?;
-    Ok(nodes.into_iter().filter(|(_, state)| is_wanted(*state)).map(|(node, _)| node).collect())
+    Ok(nodes.into_iter().filter(|(_, state)| is_wanted(*state)).map(|(name, _)| name).collect())
 }
 
 fn simulator(backend: &mut impl CommandBackend) -> Result<&mut Cluster, Error> {

@@ -295,7 +295,7 @@ pub struct Access {
     /// so that a quorum does not shrink when a replica dies.
     pub replicas: AtomicUsize,
     /// A notice about where requests are redirected, while the URL points to a replica.
-    pub detour: Mutex<Option<String>>,
+    pub redirect_notice: Mutex<Option<String>>,
 }
 
 impl Access {
@@ -309,7 +309,7 @@ impl Access {
             uses_tls: false,
             database: 0,
             replicas: AtomicUsize::new(0),
-            detour: Mutex::default(),
+            redirect_notice: Mutex::default(),
         }
     }
 
@@ -396,16 +396,15 @@ impl Retry {
     pub fn until<T>(&self, mut step: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
         let clock = MonotonicClock::start();
         loop {
-            match step() {
-                Err(error)
-                    if [ErrorCode::EngineFailed, ErrorCode::Unsupported]
-                        .contains(&error.code()) =>
-                {
-                    return Err(error);
-                }
-                Err(_) if clock.elapsed() < MAX_WAIT && !self.is_interrupted() => self.pause(),
-                result => return result,
+            let error = match step() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let is_fatal = matches!(error.code(), ErrorCode::EngineFailed | ErrorCode::Unsupported);
+            if is_fatal || clock.elapsed() >= MAX_WAIT || self.is_interrupted() {
+                return Err(error);
             }
+            self.pause();
         }
     }
 
@@ -479,16 +478,18 @@ pub fn denied(node: &Endpoint, why: impl Display) -> Error {
 
 /// Returns E202: the request was sent, and its outcome is unknown.
 pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error {
-    let (effect, hint) = match is_write {
-        true => (
-            MAY_TAKE_EFFECT,
-            "bring the nodes back or run `wait failover`, then write it again; do not repeat an \
-             `incr`, because it could count twice",
-        ),
-        false => ("", "bring the nodes back or run `wait failover`, then try again"),
+    let name = &node.name;
+    let message = if is_write {
+        format!("{name} did not confirm the write ({why}){MAY_TAKE_EFFECT}")
+    } else {
+        format!("{name} did not confirm the request ({why})")
     };
-    let request = if is_write { "write" } else { "request" };
-    let message = format!("{} did not confirm the {request} ({why}){effect}", node.name);
+    let hint = if is_write {
+        "bring the nodes back or run `wait failover`, then write it again; do not repeat an \
+         `incr`, because it could count twice"
+    } else {
+        "bring the nodes back or run `wait failover`, then try again"
+    };
     let diagnostic = Diagnostic::new(ErrorCode::Timeout, message).hint(hint);
     Error::External(Diagnostic { is_indeterminate: is_write, ..diagnostic })
 }
@@ -502,7 +503,7 @@ pub fn unsupported(message: impl Into<String>, hint: &str) -> Error {
 pub fn describe(failure: &io::Error) -> String {
     match failure.kind() {
         // On Unix, the timeout of a socket is reported as `WouldBlock`.
-        ErrorKind::TimedOut | ErrorKind::WouldBlock => TOO_LATE.to_owned(),
+        ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMED_OUT.to_owned(),
         ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
             "the connection was closed".to_owned()
@@ -518,13 +519,13 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
         return unreachable(node, why);
     }
     match failure {
-        Timeout(_) => unconfirmed(node, TOO_LATE, is_write),
+        Timeout(_) => unconfirmed(node, TIMED_OUT, is_write),
         Io(io) => unconfirmed(node, describe(io), is_write),
         _ => unconfirmed(node, failure, is_write),
     }
 }
 
-/// The node that a client uses, in a store where any node can serve any request.
+/// The index of the node that a client uses, in a store where any node can serve any request.
 ///
 /// A client stays with one node until a request fails there, and chooses only among the named
 /// nodes, as etcdctl does.
@@ -542,31 +543,32 @@ impl PreferredNode {
         if let Some(node) = via {
             return send(node);
         }
-        let mut result = Err(Error::NoNodes);
+
+        let mut last_error = Error::NoNodes;
         for node in access.endpoints_from(self.0) {
             if !node.is_named {
                 self.0 += 1;
                 continue;
             }
-            result = send(&node);
-            let Err(error) = &result else { break };
+            let error = match send(&node) {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+
+            // The next request avoids this node. This request moves on only if it was not sent.
             self.0 += 1;
             if error.code() != ErrorCode::NoAnswer {
-                break;
+                return Err(error);
             }
+            last_error = error;
         }
-        result.map_err(|error| {
-            if error.code() != ErrorCode::NoAnswer
-                || access.endpoints().iter().all(|node| node.is_named)
-            {
-                return error;
-            }
-            Error::External(
-                error
-                    .diagnostic()
-                    .hint("start it, or list more members with `--connect etcd://HOST:PORT,...`"),
-            )
-        })
+
+        let has_unnamed = access.endpoints().iter().any(|node| !node.is_named);
+        if last_error.code() == ErrorCode::NoAnswer && has_unnamed {
+            let hint = "start it, or list more members with `--connect etcd://HOST:PORT,...`";
+            return Err(Error::External(last_error.diagnostic().hint(hint)));
+        }
+        Err(last_error)
     }
 }
 
@@ -582,6 +584,7 @@ pub fn no_transactions() -> Error {
 pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<String>> {
     let Some(leader) = leader else { return Vec::new() };
     let mut names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
+    // `false` sorts first, so the leader precedes the others.
     names.sort_by_key(|name| (name != leader, name.clone()));
     vec![names]
 }
@@ -592,7 +595,7 @@ pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// 20 s.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
-const TOO_LATE: &str = "timed out";
+const TIMED_OUT: &str = "timed out";
 const MAY_TAKE_EFFECT: &str = "; the write may still take effect, even after a later read";
 
 #[cfg(test)]

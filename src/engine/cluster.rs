@@ -1,4 +1,8 @@
 //! [`EngineCluster`]: a real cluster as a backend.
+//!
+//! It has one [`Client`] for the prompt, and a [`LocalCluster`] if kvsim started the nodes.
+//! It learns the state of the store by asking every node for its [`NodeView`]. The cluster has
+//! *settled* when all running nodes are ready and agree on the leader or the primaries.
 
 mod backend;
 mod batch;
@@ -18,8 +22,8 @@ use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, chec
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
     AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode,
-    FailoverReport, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions, Role,
-    ServerChangeReport, ServerReport,
+    FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions,
+    Role, ServerChangeReport, ServerReport,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
@@ -79,8 +83,8 @@ pub struct EngineCluster {
     is_prefix_used: bool,
     /// The URL of the cluster, if kvsim is a guest there.
     url: Option<EngineUrl>,
-    /// The [detour](Access::detour) last reported to the user.
-    announced_detour: Option<String>,
+    /// The [notice](Access::redirect_notice) last shown to the user.
+    last_redirect_notice: Option<String>,
     /// Removes the keys with the prefix, if this process is killed.
     key_cleaner: Option<KeyCleaner>,
     /// The space quota on an external cluster.
@@ -109,12 +113,9 @@ impl EngineCluster {
         let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
         check_size(nodes)?;
         raise_file_limit(PROXY_DESCRIPTORS);
-        let local = cluster.local.insert(LocalCluster::start(
-            cluster.engine,
-            (nodes, replicas),
-            settings.options.clone(),
-        )?);
+        let local = LocalCluster::start(cluster.engine, nodes, replicas, settings.options.clone())?;
         let sites = local.sites();
+        cluster.local = Some(local);
         cluster.update_endpoints();
 
         for site in &sites {
@@ -132,10 +133,10 @@ impl EngineCluster {
     ) -> Result<EngineCluster, Error> {
         let engine = kind.adapter();
         let access = Arc::new(access);
-        let usual = engine.default_levels();
+        let defaults = engine.default_levels();
         let levels = Levels {
-            read: settings.read.unwrap_or(usual.read),
-            write: settings.write.unwrap_or(usual.write),
+            read: settings.read.unwrap_or(defaults.read),
+            write: settings.write.unwrap_or(defaults.write),
         };
         let cluster = EngineCluster {
             kind,
@@ -144,7 +145,7 @@ impl EngineCluster {
             prefix: String::new(),
             is_prefix_used: false,
             url: None,
-            announced_detour: None,
+            last_redirect_notice: None,
             key_cleaner: None,
             room: None,
             permit: None,
@@ -195,8 +196,8 @@ impl EngineCluster {
 
     /// Sets the flag that stops the running command.
     pub(crate) fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
-        if let Some(own) = self.client.own_nodes() {
-            own.set_interrupt(Arc::clone(&interrupt));
+        if let Some(client) = self.client.own_nodes() {
+            client.set_interrupt(Arc::clone(&interrupt));
         }
         self.retry = Retry { interrupt };
     }
@@ -242,6 +243,7 @@ impl EngineCluster {
         if self.is_guest() { self.local().map(drop) } else { Ok(()) }
     }
 
+    /// Returns the local cluster, or E147 if kvsim has not started the nodes.
     fn local(&mut self) -> Result<&mut LocalCluster, Error> {
         self.local.as_mut().ok_or_else(|| {
             let message =
@@ -253,16 +255,17 @@ impl EngineCluster {
         })
     }
 
+    /// Tells all clients the addresses of the local nodes.
     fn update_endpoints(&self) {
-        *locked(&self.access.endpoints) =
-            self.local.iter().flat_map(LocalCluster::sites).map(|it| it.endpoint()).collect();
+        let sites = self.local.iter().flat_map(LocalCluster::sites);
+        *locked(&self.access.endpoints) = sites.map(|site| site.endpoint()).collect();
     }
 
     /// Returns another client. Clients with different numbers prefer different nodes, where the
     /// store leaves a choice.
     fn new_client(&mut self, number: usize) -> Box<dyn Client> {
         match self.client.own_nodes() {
-            Some(own) => Box::new(own.fork()),
+            Some(client) => Box::new(client.fork()),
             None => self.engine.client(Arc::clone(&self.access), number),
         }
     }
@@ -295,7 +298,7 @@ impl EngineCluster {
         let mut view = None;
         if matches!(state, NodeState::Up | NodeState::CutOff) {
             match client.view(node) {
-                Ok(seen) => view = Some(seen),
+                Ok(response) => view = Some(response),
                 Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
                     state = NodeState::Unproven;
                 }
@@ -315,13 +318,11 @@ impl EngineCluster {
 
     /// Returns one node's view, preferring a node that is ready and not cut off.
     fn best_view(&mut self) -> Result<NodeView, Error> {
-        let views = self
-            .views()
-            .into_iter()
-            .filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
-        let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
-        best.map(|(_, view)| view)
-            .ok_or_else(|| error(ErrorCode::NoAnswer, "no node responds", "bring the nodes back"))
+        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state, view?)));
+        match views.min_by_key(|(state, view)| (*state != NodeState::Up, !view.is_ready)) {
+            Some((_, view)) => Ok(view),
+            None => Err(error(ErrorCode::NoAnswer, "no node responds", "bring the nodes back")),
+        }
     }
 
     /// Asks all nodes for their state.
@@ -350,65 +351,65 @@ impl EngineCluster {
     ) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
-        let ask = || self.settled_heads().inspect_err(|_| progress(clock.elapsed(), MAX_WAIT));
-        let heads = retry.until(ask)?;
+        let heads = retry
+            .until(|| self.settled_heads().inspect_err(|_| progress(clock.elapsed(), MAX_WAIT)))?;
+
         // Reset the prompt client's cached routing state.
         let first_up = self.first_up();
-        match (self.client.own_nodes(), self.access.endpoints().get(first_up)) {
-            (Some(own), Some(node)) => own.start_over(retry.until(|| kvsim::ring(own, node))?),
-            _ => self.client = self.new_client(first_up),
+        if let Some(client) = self.client.own_nodes()
+            && let Some(node) = self.access.endpoints().get(first_up)
+        {
+            let ring = retry.until(|| kvsim::ring(client, node))?;
+            client.start_over(ring);
+        } else {
+            self.client = self.new_client(first_up);
         }
         Ok(FailoverReport { heads, has_primaries: self.engine.has_shards(), took: clock.elapsed() })
     }
 
+    /// Returns the index of the first local node that is up, or else 0.
     fn first_up(&mut self) -> usize {
         let Some(local) = &mut self.local else { return 0 };
         local.sites().iter().position(|site| local.state(&site.name) == NodeState::Up).unwrap_or(0)
     }
 
+    /// Returns the leader or the primaries, or an error if the cluster has not settled yet.
     fn settled_heads(&mut self) -> Result<Vec<String>, Error> {
-        let unsettled = |why: String| {
-            let hint =
-                "bring the nodes back, because a failover needs a majority and a running replica";
-            Err(error(
-                ErrorCode::NoLeader,
-                format!("the cluster has not settled because {why}"),
-                hint,
-            ))
-        };
-        let all = self.views();
+        // Every local node must answer, unless it is down or paused.
+        let views = self.views();
         let mut up = Vec::new();
-        for (node, view) in &all {
+        for (node, view) in &views {
             match view {
                 Some(view) if node.state == NodeState::Up => up.push((&node.name, view)),
                 None if node.state == NodeState::NoAnswer && self.local.is_some() => {
-                    return unsettled(format!("{} does not respond", node.name));
+                    return Err(unsettled(format!("{} does not respond", node.name)));
                 }
                 _ => {}
             }
         }
 
+        // The leader or the primaries that the first node names must be running.
         let Some((_, first)) = up.first() else {
-            return unsettled("no node reaches a majority".to_owned());
+            return Err(unsettled("no node reaches a majority".to_owned()));
         };
         check_sees_roles(first)?;
         let heads: Vec<String> = first.groups.iter().map(|group| group[0].clone()).collect();
         if let Some(head) = heads.iter().find(|head| up.iter().all(|(name, _)| name != head)) {
-            return unsettled(format!("no node has replaced {head}"));
+            return Err(unsettled(format!("no node has replaced {head}")));
         }
 
         // Every running node must agree with the first one.
         for (name, view) in &up {
-            let knows_all = self.local.is_none() || view.members.len() == all.len();
+            let knows_all = self.local.is_none() || view.members.len() == views.len();
             let is_stray_replica =
                 view.role == Some(Role::Replica) && !view.groups.concat().contains(name);
             if !view.is_ready || view.groups != first.groups || !knows_all || is_stray_replica {
-                return unsettled(format!("{name} is not ready"));
+                return Err(unsettled(format!("{name} is not ready")));
             }
         }
         for (name, _) in &up {
             if up.iter().any(|(_, view)| view.suspected.contains(name)) {
-                return unsettled(format!("{name} is still suspected to be down"));
+                return Err(unsettled(format!("{name} is still suspected to be down")));
             }
         }
 
@@ -421,7 +422,9 @@ impl EngineCluster {
     /// Waits until `node` answers. Fails immediately if a `started` node has exited.
     fn wait_for_answer(&mut self, node: &Site, started: &[Site]) -> Result<(), Error> {
         self.retry.clone().until(|| {
-            started.iter().try_for_each(|site| self.local()?.check_running(site))?;
+            for site in started {
+                self.local()?.check_running(site)?;
+            }
             self.client.view(&node.endpoint()).map(drop)
         })
     }
@@ -457,7 +460,7 @@ impl EngineCluster {
         }
         check_size(members.len() + 1 + followers.len())?;
         let before = self.prepare_change(&members)?;
-        let baseline = self.own_nodes().and_then(|own| own.baseline());
+        let baseline = self.own_nodes().and_then(|client| client.baseline());
         self.note_faults(true);
 
         let clock = MonotonicClock::start();
@@ -466,30 +469,37 @@ impl EngineCluster {
             self.local()?.discard(name);
             return Err(failure);
         }
-        let joined = self.join(&site, &followers, &members);
-        joined.map_err(|failure| {
-            unfinished(&failure, format!("to remove the node again, run `removenode {name}`"))
-        })?;
+        if let Err(failure) = self.join(&site, &followers, &members) {
+            let hint = format!("to remove the node again, run `removenode {name}`");
+            return Err(unfinished(&failure, hint));
+        }
+
         if self.kind == EngineKind::Kvsim {
             return self.report_own_join(name, baseline, clock.elapsed());
         }
         self.movement(name, &members, &before, followers, clock.elapsed())
     }
 
+    /// Starts a node and its `followers`, and waits until the node has its share of the keys.
     fn join(&mut self, site: &Site, followers: &[String], members: &[Site]) -> Result<(), Error> {
-        let new = std::slice::from_ref(site);
-        let started = self.local()?.add(site, &[members, new].concat(), true);
-        self.update_endpoints();
-        started?;
+        self.start_joining(site, members)?;
         // Add the replicas first, so that the moved keys are replicated too.
         self.add_followers(site, followers)?;
-        let (engine, retry) = (self.engine, self.retry.clone());
-        if let Err(failure) = engine.after_join(site, members, &retry) {
+        if let Err(failure) = self.engine.after_join(site, members, &self.retry) {
             // If the node has exited, that explains more than the failed step.
             self.local()?.check_running(site)?;
             return Err(failure);
         }
         self.wait_until_settled()
+    }
+
+    /// Starts the process of a node that joins the running `members`.
+    fn start_joining(&mut self, site: &Site, members: &[Site]) -> Result<(), Error> {
+        let all = [members, std::slice::from_ref(site)].concat();
+        let result = self.local()?.add(site, &all, true);
+        // A node that fails to start is still listed, until it is removed.
+        self.update_endpoints();
+        result
     }
 
     /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
@@ -504,24 +514,25 @@ impl EngineCluster {
             return Err(Error::LeavingNodeDown { label: name.to_owned() });
         }
         if others.is_empty() {
-            let hint = if self.kind == EngineKind::Redis {
+            let hint = if kind == EngineKind::Redis {
                 "to shut the cluster down, run `exit`"
             } else {
                 "add another node first"
             };
             return Err(error(ErrorCode::LastNode, format!("{name} is the last node"), hint));
         }
+
         // kvsim's nodes can remove several dead nodes at once, and may have no leader until they
         // do.
-        let names = members.iter().map(|site| site.name.clone());
-        let down: Vec<_> = names.filter(|it| local.state(it) == NodeState::Down).collect();
+        let down = local.down_nodes();
         if kind == EngineKind::Kvsim
             && is_down
             && down.len() < members.len()
-            && let Some(other) = down.iter().find(|it| *it != name)
+            && let Some(other) = down.iter().find(|other| *other != name)
         {
             return Err(Error::ReceiverDown { label: other.clone(), leavers: down });
         }
+
         let before = self.prepare_change(if is_down { &others } else { &members })?;
         if kind == EngineKind::Kvsim {
             return self.remove_own_process(name, is_down);
@@ -539,25 +550,19 @@ impl EngineCluster {
         self.local()?.discard(name);
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
+
         // Only a removal may shrink the quorum. The next view recounts the replicas.
         self.access.replicas.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(
-            name,
-            &members,
-            &before,
-            followers.into_iter().map(|site| site.name).collect(),
-            clock.elapsed(),
-        )
+        let followers = followers.into_iter().map(|site| site.name).collect();
+        self.movement(name, &members, &before, followers, clock.elapsed())
     }
 
     /// Checks that no `needed` node is down and no fault but latency is active. Returns the current
     /// placement.
     fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
         let local = self.local()?;
-        if let Some(fault) =
-            local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_)))
-        {
+        if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, Fault::Latency(_))) {
             return Err(error(
                 ErrorCode::NodeState,
                 format!("the fault `{fault}` is active"),
@@ -583,17 +588,13 @@ impl EngineCluster {
         let after = self.best_view()?.placement;
         let local = self.local()?;
         let replicas = local.replicas.min(MAX_REPLICAS);
-        let ring = |sites: &[Site]| {
-            let vnodes = ClusterSettings::default().vnodes;
-            // Ports are unique, so they serve as node ids on both rings.
-            let member =
-                |site: &Site| Member::new(NodeId(site.client.own.into()), &*site.name, vnodes);
-            Ring::from_members(&sites.iter().map(member).collect::<Vec<_>>(), replicas as u8)
-        };
-        let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
+        let members = local.sites();
+        let old_ring = ring_of(members_before, replicas);
+        let new_ring = ring_of(&members, replicas);
 
-        let address =
-            local.sites().iter().find(|site| site.name == name).map(|site| site.endpoint().address);
+        // A node that has left has no address.
+        let site = members.iter().find(|site| site.name == name);
+        let address = site.map(|site| site.endpoint().address);
         let mut movement = ServerChangeReport {
             node: name.to_owned(),
             address,
@@ -602,13 +603,14 @@ impl EngineCluster {
             took,
             ..Default::default()
         };
-        for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
-            let had: BTreeSet<_> = before(&key).into_iter().collect();
-            let has: BTreeSet<_> = after(&key).into_iter().collect();
-            let gained = has.difference(&had).count() as u64;
+        for key in self.client.scan("")?.found {
+            let Ok(key) = Key::new(key) else { continue };
+            let old_replicas: BTreeSet<_> = before(&key).into_iter().collect();
+            let new_replicas: BTreeSet<_> = after(&key).into_iter().collect();
+            let gained = new_replicas.difference(&old_replicas).count() as u64;
             movement.keys += 1;
             movement.minimum += gained;
-            if has != had {
+            if new_replicas != old_replicas {
                 movement.changed += 1;
             }
             if gained > 0 {
@@ -622,6 +624,8 @@ impl EngineCluster {
         Ok(AdminResult::ServerChanged(movement))
     }
 
+    /// Checks that clients may start with `options`, and returns their settings. Their keys begin
+    /// with the session's prefix, followed by `prefix`.
     fn plan(
         &mut self,
         options: ClientsOptions,
@@ -645,22 +649,24 @@ impl EngineCluster {
                 "run `check` to wait for them, or `clients stop` to stop them",
             ));
         }
-        let read_level = if options.reads > 0.0 { options.level } else { None };
-        let write_level = if options.reads < 1.0 { options.level } else { None };
+
+        let has_reads = options.reads > 0.0;
+        let has_writes = options.reads < 1.0;
+        let read_level = if has_reads { options.level } else { None };
+        let write_level = if has_writes { options.level } else { None };
         self.check_request_levels(read_level, write_level)?;
 
         let permit =
             self.admit(Demand::for_clients(&options, workload::client_count(options.load)))?;
-        if options.reads < 1.0 {
+        if has_writes {
             self.use_prefix()?;
         }
-        let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
         Ok(ClientsPlan {
-            access,
+            access: Arc::clone(&self.access),
             history,
             options,
             levels: self.levels,
-            prefix,
+            prefix: self.prefix.clone() + prefix,
             max_requests,
             permit,
         })
@@ -671,9 +677,7 @@ impl EngineCluster {
     pub(crate) fn note_faults(&mut self, is_changing: bool) {
         let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
-        let down =
-            local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
-        faults.extend(down.map(|site| format!("{} down", site.name)));
+        faults.extend(local.down_nodes().iter().map(|name| format!("{name} down")));
         if is_changing {
             faults.push("ring change".to_owned());
         }
@@ -705,29 +709,41 @@ impl EngineCluster {
         max_requests: u64,
     ) -> Result<Vec<ClientsReport>, Error> {
         let mut reports = Vec::new();
-        let ran = workloads.iter().try_for_each(|options| {
-            let plan = self.plan(
-                *options,
-                SharedHistory::new(HistoryRecorder::default()),
-                BENCHMARK,
-                max_requests,
-            )?;
-            self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
-            reports.extend(self.finish_clients());
-            let stopped = reports.last().and_then(|report| report.stopped_by.clone());
-            stopped.map_or(Ok(()), |why| {
-                Err(Error::External(why.context("the benchmark was stopped")))
-            })
-        });
+        let outcome = self.run_workloads(workloads, max_requests, &mut reports);
+        // Without a report, no workload has run, so there are no keys to delete.
         if reports.is_empty() {
-            return ran.map(|()| reports);
+            outcome?;
+            return Ok(reports);
         }
-        // Clean up even after Ctrl-C.
+
+        // Clean up even after an error or Ctrl-C.
         let interrupt = Arc::clone(&self.retry.interrupt);
         self.set_interrupt(Arc::default());
-        let deleted = self.delete_all(&(self.prefix.clone() + BENCHMARK));
+        let cleanup = self.delete_all(&(self.prefix.clone() + BENCHMARK));
         self.set_interrupt(interrupt);
-        ran.and(deleted).map(|_| reports)
+
+        outcome?;
+        cleanup?;
+        Ok(reports)
+    }
+
+    /// Runs the workloads of a benchmark in turn, up to the first error, and adds their `reports`.
+    fn run_workloads(
+        &mut self,
+        workloads: &[ClientsOptions],
+        max_requests: u64,
+        reports: &mut Vec<ClientsReport>,
+    ) -> Result<(), Error> {
+        for &options in workloads {
+            let history = SharedHistory::new(HistoryRecorder::default());
+            let plan = self.plan(options, history, BENCHMARK, max_requests)?;
+            self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
+            reports.extend(self.finish_clients());
+            if let Some(why) = reports.last().and_then(|report| report.stopped_by.clone()) {
+                return Err(Error::External(why.context("the benchmark was stopped")));
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the keys that begin with `prefix`, outside the history. Returns their number.
@@ -745,9 +761,9 @@ impl EngineCluster {
             let keys = batch.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
             let deletes: Vec<_> =
                 keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)).collect();
-            workload::call_batch(&mut *self.client, &deletes)
-                .into_iter()
-                .try_for_each(|result| result.map(drop))?;
+            for result in workload::call_batch(&mut *self.client, &deletes) {
+                result?;
+            }
         }
         Ok(keys.len() as u64)
     }
@@ -755,8 +771,9 @@ impl EngineCluster {
     /// Returns true if the cluster is local, no node is down, and no fault other than latency is
     /// active.
     pub(crate) fn is_healed(&mut self) -> bool {
-        let sites = self.local.as_ref().map(LocalCluster::sites);
-        sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
+        let Some(local) = &self.local else { return false };
+        let sites = local.sites();
+        self.prepare_change(&sites).is_ok()
     }
 
     /// Rereads every key in the history, as reliably as the engine allows. Returns the number of
@@ -772,8 +789,8 @@ impl EngineCluster {
         };
         let first_up = self.first_up();
         // A guest opens no extra connections, because they use server memory.
-        let new_clients = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
-        let new_clients: Vec<_> = (0..new_clients).map(|_| self.new_client(first_up)).collect();
+        let count = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
+        let new_clients: Vec<_> = (0..count).map(|_| self.new_client(first_up)).collect();
         ReadBack::new(&self.history, level, &self.retry).run(
             &mut *self.client,
             new_clients.into_iter(),
@@ -797,43 +814,63 @@ impl EngineCluster {
         &self,
         KeyRequest { key, action, options }: &'a KeyRequest,
     ) -> Result<Request<'a>, Error> {
-        let endpoints = self.access.endpoints();
-        let named = |label: String| {
-            let known = || endpoints.iter().map(|node| node.name.clone()).collect();
-            endpoints
-                .iter()
-                .find(|node| node.name == label)
-                .cloned()
-                .ok_or_else(|| Error::UnknownNode { label, known: known() })
+        let via = match &options.via {
+            Some(name) => Some(self.endpoint(name)?),
+            None => None,
         };
-
-        let usual =
+        let default_level =
             if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
         let request = Request {
-            via: options.via.clone().map(named).transpose()?,
+            via,
             ttl: options.ttl.map(Into::into),
             only_if_absent: self.must_keep(key),
             cache: options.cache,
-            ..Request::new(key, action, options.level.unwrap_or(usual))
+            ..Request::new(key, action, options.level.unwrap_or(default_level))
         };
+
         self.engine.check(&request)?;
-        self.permit.as_ref().map_or(Ok(()), |permit| permit.charge(&request))?;
+        if let Some(permit) = &self.permit {
+            permit.charge(&request)?;
+        }
         Ok(request)
     }
+
+    /// Returns the node called `name`, or E133.
+    fn endpoint(&self, name: &str) -> Result<Endpoint, Error> {
+        let endpoints = self.access.endpoints();
+        if let Some(node) = endpoints.iter().find(|node| node.name == name) {
+            return Ok(node.clone());
+        }
+        let known = endpoints.into_iter().map(|node| node.name).collect();
+        Err(Error::UnknownNode { label: name.to_owned(), known })
+    }
+}
+
+/// Returns the ring that kvsim would build from `sites`.
+fn ring_of(sites: &[Site], replicas: usize) -> Ring {
+    let vnodes = ClusterSettings::default().vnodes;
+    // Ports are unique and do not change, so they serve as node ids.
+    let member = |site: &Site| Member::new(NodeId(site.client.own.into()), &*site.name, vnodes);
+    let members: Vec<Member> = sites.iter().map(member).collect();
+    Ring::from_members(&members, replicas as u8)
 }
 
 fn new_history(ownership: Ownership) -> Arc<SharedHistory> {
     SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES, ownership))
 }
 
+/// Returns the error for a cluster that has not settled yet.
+fn unsettled(why: String) -> Error {
+    let hint = "bring the nodes back, because a failover needs a majority and a running replica";
+    error(ErrorCode::NoLeader, format!("the cluster has not settled because {why}"), hint)
+}
+
 fn check_sees_roles(view: &NodeView) -> Result<(), Error> {
-    let hidden = || {
-        unsupported(
-            "this user may not see which node leads",
-            "connect as a user with more permissions",
-        )
-    };
-    view.role.map(drop).ok_or_else(hidden)
+    if view.role.is_none() {
+        let message = "this user may not see which node leads";
+        return Err(unsupported(message, "connect as a user with more permissions"));
+    }
+    Ok(())
 }
 
 fn check_size(nodes: usize) -> Result<(), Error> {

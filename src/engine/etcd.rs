@@ -168,6 +168,26 @@ struct EtcdClient {
 }
 
 impl EtcdClient {
+    /// Executes a request. A put with a TTL first gets a lease of its own.
+    fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
+        self.prove_via(request)?;
+        let Some(seconds) = lease_seconds(request) else { return self.run(request, NO_LEASE) };
+        let (lease, _) = self.send::<Lease>(request, &Call::GrantLease { seconds })?;
+        let lease = lease.body.id();
+        let result = self.run(request, lease.id);
+
+        // Revoking deletes the lease's key, so it must be certain that nothing was written.
+        let is_unused = match &result {
+            Ok(answer) => request.only_if_absent && answer.existed,
+            Err(error) => !error.is_indeterminate(),
+        };
+        if is_unused {
+            // If this fails, the lease expires anyway.
+            let _ = self.send::<Ignored>(request, &Call::RevokeLease(lease));
+        }
+        result
+    }
+
     /// Sends a `call` for a request. Returns the reply, and an answer that only names the nodes.
     fn send<T: Body>(
         &mut self,
@@ -175,14 +195,14 @@ impl EtcdClient {
         call: &Call,
     ) -> Result<(Reply<T>, Answer), Error> {
         let access = Arc::clone(&self.gateway.access);
-        let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
+        let (name, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
             request.note_node(node);
             Ok((node.name.clone(), self.gateway.post(node, call)?))
         })?;
         let replicas: Vec<String> =
             access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
         let needed = Level::Quorum.need(replicas.len());
-        Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
+        Ok((reply, Answer { needed, acks: vec![name], replicas, ..Answer::default() }))
     }
 
     /// Checks that an unnamed `via` node sees a lease which a named member has just granted.
@@ -196,11 +216,11 @@ impl EtcdClient {
         }
 
         let lease = self.post::<Lease>(&Call::GrantLease { seconds: PROOF_SECONDS })?.id();
-        let seen = self.gateway.post::<Lease>(node, &Call::ReadLease(lease));
+        let reply = self.gateway.post::<Lease>(node, &Call::ReadLease(lease));
         // If this fails, the lease expires anyway.
         let _ = self.post::<Ignored>(&Call::RevokeLease(lease));
-        match seen {
-            Ok(seen) if seen.body.granted_ttl == PROOF_SECONDS => Ok(()),
+        match reply {
+            Ok(reply) if reply.body.granted_ttl == PROOF_SECONDS => Ok(()),
             Err(error) if error.code() == ErrorCode::NoAnswer => Err(error),
             _ => Err(unproven(node)),
         }
@@ -264,6 +284,7 @@ impl EtcdClient {
     ) -> Result<Answer, Error> {
         let key = Bytes(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
+            // Read the key, and apply the change on the client.
             let (read, _) =
                 self.send::<KeyResult>(request, &Call::Range(Range { key, ..Range::default() }))?;
             let old =
@@ -305,27 +326,6 @@ fn lease_seconds(put: &Request) -> Option<u64> {
     put.ttl.map(|ttl| ttl.as_micros().div_ceil(Duration::SECOND.as_micros()))
 }
 
-impl EtcdClient {
-    fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
-        self.prove_via(request)?;
-        let Some(seconds) = lease_seconds(request) else { return self.run(request, NO_LEASE) };
-        let (lease, _) = self.send::<Lease>(request, &Call::GrantLease { seconds })?;
-        let lease = lease.body.id();
-        let result = self.run(request, lease.id);
-
-        // Revoking deletes the lease's key, so it must be certain that nothing was written.
-        let is_unused = match &result {
-            Ok(answer) => request.only_if_absent && answer.existed,
-            Err(error) => !error.is_indeterminate(),
-        };
-        if is_unused {
-            // If this fails, the lease expires anyway.
-            let _ = self.send::<Ignored>(request, &Call::RevokeLease(lease));
-        }
-        result
-    }
-}
-
 impl Client for EtcdClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         Ok(self.answer(request)?.into_report(request))
@@ -336,11 +336,13 @@ impl Client for EtcdClient {
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        // A range from `\0` to `\0` covers all keys.
         let (mut from, end) = match prefix.as_bytes() {
+            // The keys that begin with `ab` lie in the range `ab..ac`.
             [start @ .., last] => (prefix.as_bytes().to_vec(), [start, &[last + 1]].concat()),
+            // A range from `\0` to `\0` covers all keys.
             [] => (vec![0], vec![0]),
         };
+
         let mut found = Vec::new();
         loop {
             let keys = Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
@@ -369,15 +371,16 @@ impl Client for EtcdClient {
             Some(reply) => reply.body.members,
             None => Vec::new(),
         };
+        // A range from `\0` to `\0` covers all keys.
         let all = Bytes(&[0]);
-        let count = Range {
+        let range = Range {
             key: all,
             range_end: all,
             count_only: true,
             serializable: true,
             ..Range::default()
         };
-        let count = self.gateway.post_if_allowed::<KeyResult>(node, &Call::Range(count))?;
+        let count = self.gateway.post_if_allowed::<KeyResult>(node, &Call::Range(range))?;
 
         let members = endpoints(&listed, node, header, self.gateway.scheme());
         let leader_id = status.as_ref().map(|status| status.leader);
@@ -412,14 +415,14 @@ impl Client for EtcdClient {
 }
 
 /// Returns the `listed` members that have started and serve clients under `scheme`. Always includes
-/// `asked`, whose reply had `header`.
-fn endpoints(listed: &[Member], asked: &Endpoint, header: Header, scheme: &str) -> Vec<Endpoint> {
-    let itself = Endpoint { id: Some(header.qualified_id(header.member_id)), ..asked.clone() };
+/// `contact`, whose reply had `header`.
+fn endpoints(listed: &[Member], contact: &Endpoint, header: Header, scheme: &str) -> Vec<Endpoint> {
+    let contact = Endpoint { id: Some(header.qualified_id(header.member_id)), ..contact.clone() };
     let mut members = Vec::new();
     for member in listed {
         let Some(name) = member.name.clone() else { continue };
         if member.id == header.member_id {
-            members.push(Endpoint { name, ..itself.clone() });
+            members.push(Endpoint { name, ..contact.clone() });
             continue;
         }
         if let Some(address) = member.client_urls.iter().find_map(|url| url.strip_prefix(scheme)) {
@@ -427,8 +430,8 @@ fn endpoints(listed: &[Member], asked: &Endpoint, header: Header, scheme: &str) 
             members.push(Endpoint { name, address: address.to_owned(), id, is_named: false });
         }
     }
-    if members.iter().all(|member| member.id != itself.id) {
-        members.push(itself);
+    if members.iter().all(|member| member.id != contact.id) {
+        members.push(contact);
     }
     members
 }

@@ -52,10 +52,13 @@ impl Engine for Kvsim {
             "data",
         ]);
         command.args(["--advertise", &node.endpoint().address]);
-        match &members[0] {
-            first if first.name == node.name => command.args(["--replicas", &replicas.to_string()]),
-            first => command.args(["--join", &first.endpoint().address]),
-        };
+        // The first node founds the cluster, and the others join it.
+        let founder = &members[0];
+        if founder.name == node.name {
+            command.args(["--replicas", &replicas.to_string()]);
+        } else {
+            command.args(["--join", &founder.endpoint().address]);
+        }
         command.args(settings.iter().map(|(name, value)| format!("--{name}={value}")));
         Ok(command)
     }
@@ -77,7 +80,7 @@ fn client_of_started_nodes(timeout: Duration) -> LiveClient {
 impl Client for LiveClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         let result = self.request(request.key, request.action, &options(request));
-        request.sent_to.set(self.take_last_asked());
+        request.sent_to.set(self.take_last_contact());
         result
     }
 
@@ -88,13 +91,18 @@ impl Client for LiveClient {
             options: options(request),
         };
         let batch: Vec<_> = requests.iter().map(to_owned).collect();
-        let results =
-            self.request_batch(&batch).into_iter().zip(requests).map(|(reply, request)| {
-                let reply = reply?;
-                request.sent_to.set(Some(reply.node));
-                Some(reply.result)
-            });
-        results.collect()
+
+        let mut results = Vec::new();
+        for (request, reply) in requests.iter().zip(self.request_batch(&batch)) {
+            match reply {
+                Some(reply) => {
+                    request.sent_to.set(Some(reply.name));
+                    results.push(Some(reply.result));
+                }
+                None => results.push(None),
+            }
+        }
+        results
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
@@ -115,13 +123,10 @@ impl Client for LiveClient {
         let gossip: MembersPage = page(self, node, "/members")?;
         let suspected = gossip.members.into_iter().filter(|member| member.state != MemberState::Up);
         let leader = status.leader;
+        let is_leader = leader.as_ref() == Some(&node.name);
         Ok(NodeView {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            role: Some(if leader.as_ref() == Some(&node.name) {
-                Role::Leader
-            } else {
-                Role::Follower
-            }),
+            role: Some(if is_leader { Role::Leader } else { Role::Follower }),
             keys: Some(status.keys),
             bytes: Some(status.log_bytes),
             is_ready: status.state == NodeState::Up && leader.is_some() && ring.change.is_none(),

@@ -103,7 +103,7 @@ pub(crate) struct LiveClient {
     /// The number of reads below a majority so far. They go to a key's replicas in turn.
     weak_reads: usize,
     /// The last node tried by the latest key request.
-    last_asked: Option<String>,
+    last_contact: Option<String>,
     /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
     notes: Vec<String>,
@@ -120,7 +120,7 @@ impl LiveClient {
     /// Returns another client with its own connections. It ignores Ctrl-C.
     pub(crate) fn fork(&self) -> LiveClient {
         let mut fork = LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing));
-        fork.http.blocks = true;
+        fork.http.is_blocking = true;
         fork
     }
 
@@ -133,7 +133,7 @@ impl LiveClient {
             silent: BTreeMap::new(),
             failing: BTreeMap::new(),
             weak_reads: 0,
-            last_asked: None,
+            last_contact: None,
             unlisted: Vec::new(),
             notes: Vec::new(),
         }
@@ -150,8 +150,8 @@ impl LiveClient {
     }
 
     /// Takes the name of the last node tried by the latest key request.
-    pub(crate) fn take_last_asked(&mut self) -> Option<String> {
-        self.last_asked.take()
+    pub(crate) fn take_last_contact(&mut self) -> Option<String> {
+        self.last_contact.take()
     }
 
     /// Sends a request to the node at `address`. If the ring has a member there, only that member
@@ -203,16 +203,15 @@ impl LiveClient {
     /// Returns a line such as `Connected to 2 of 3 nodes: a and b (3 replicas, leader a).`
     pub(crate) fn opening(&mut self) -> Result<String, Error> {
         let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
-        let all = self.routing.members.len();
-        let answered = pages.iter().filter(|(_, page)| page.is_some());
-        let reached: Vec<&str> = answered.map(|(node, _)| &*node.label).collect();
+        let total = self.routing.members.len();
+        let answers = pages.iter().filter(|(_, page)| page.is_some());
+        let reached: Vec<&str> = answers.map(|(node, _)| &*node.label).collect();
 
-        let some_of =
-            if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
-        let counted =
-            |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
-        let nodes = counted(all, "node");
-        let replicas = counted(all.min(self.routing.replicas.into()), "replica");
+        let mut nodes = counted(total, "node");
+        if reached.len() != total {
+            nodes = format!("{} of {nodes}", reached.len());
+        }
+        let replicas = counted(total.min(self.routing.replicas.into()), "replica");
 
         // A node in an older term may still name a leader that has been replaced.
         let newest =
@@ -224,10 +223,8 @@ impl LiveClient {
         } else {
             "no leader".to_owned()
         };
-        Ok(format!(
-            "Connected to {some_of}{nodes}: {} ({replicas}, {ring}).",
-            first_names(&reached, MAX_LISTED)
-        ))
+        let listing = first_names(&reached, MAX_LISTED);
+        Ok(format!("Connected to {nodes}: {listing} ({replicas}, {ring})."))
     }
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
@@ -236,30 +233,32 @@ impl LiveClient {
             return;
         }
 
+        // Ask the members, then the other peers. Only a few are asked, so silent nodes go last.
         let members = self.routing.nodes();
-        let others = self
-            .config
-            .peers
-            .iter()
-            .filter(|peer| members.iter().all(|member| member.address != peer.address));
-        let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
-        // Only the first few are asked, so the silent nodes go last.
+        let mut nodes: Vec<&NodeAddr> = members.iter().collect();
+        for peer in &self.config.peers {
+            if members.iter().all(|member| member.address != peer.address) {
+                nodes.push(peer);
+            }
+        }
         nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
 
-        let fetch =
-            |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
-        let mut rings = nodes
-            .into_iter()
-            .take(MAX_ASKED)
-            .filter_map(|node| RoutingTable::read(&fetch(node)?.parse().ok()?));
-        // A peer may belong to another cluster, and a node may lag behind the ring that the client
-        // has already.
-        let current = rings
-            .find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
-        if let Some(ring) = current {
-            self.routing = Arc::new(ring);
+        for node in nodes.into_iter().take(MAX_REFRESH_ATTEMPTS) {
+            let Some(ring) = self.fetch_ring(node) else { continue };
+            // A peer may belong to another cluster, and a node may lag behind the client's ring.
+            if ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch {
+                self.routing = Arc::new(ring);
+                break;
+            }
         }
         self.refresh_at = self.http.now() + REFRESH_INTERVAL;
+    }
+
+    /// Returns the ring of `node`, or `None` if it does not send a valid one in time.
+    fn fetch_ring(&self, node: &NodeAddr) -> Option<RoutingTable> {
+        let response =
+            self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok()?;
+        RoutingTable::read(&response.parse().ok()?)
     }
 
     /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the
@@ -287,8 +286,11 @@ impl LiveClient {
         let mut pages = Vec::new();
         for (node, response) in nodes.iter().zip(self.get_each(nodes, path)) {
             // A server that does not return a JSON object is not a kvsim node.
-            let response = response.filter(|response| response.body.starts_with(b"{"));
-            pages.push((node.clone(), response.map(|response| response.parse()).transpose()?));
+            let page = match response {
+                Some(response) if response.body.starts_with(b"{") => Some(response.parse()?),
+                _ => None,
+            };
+            pages.push((node.clone(), page));
         }
         Ok(pages)
     }
@@ -317,16 +319,16 @@ impl LiveClient {
     /// Rejects `what` on independent nodes, which share no leader and no gossip.
     pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
         if self.routing.is_sharded() {
-            let instead = format!("to form a cluster, {}", self.join_advice());
+            let hint = format!("to form a cluster, {}", self.join_advice());
             let message = format!("{what} is not available on independent nodes");
             return Err(Error::External(
-                Diagnostic::new(ErrorCode::Unsupported, message).hint(instead),
+                Diagnostic::new(ErrorCode::Unsupported, message).hint(hint),
             ));
         }
         Ok(())
     }
 
-    /// Returns the node called `label`, or all nodes without a label.
+    /// Returns the node called `label`, or all nodes if it is `None`.
     fn select(&self, label: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
         let Some(label) = label else { return Ok(self.routing.nodes()) };
         match self.routing.nodes().into_iter().find(|node| node.label == label) {
@@ -372,15 +374,21 @@ impl LiveClient {
 }
 
 /// Returns E145.
-fn unanswered(asked: String, remedy: &str) -> Error {
-    Error::NoNodeAnswered { asked, is_write: false, advice: remedy.to_owned() }
+fn unanswered(asked: String, advice: &str) -> Error {
+    Error::NoNodeAnswered { asked, is_write: false, advice: advice.to_owned() }
 }
 
 /// Returns E145 for a request that would have changed something.
-fn undelivered(asked: String, remedy: &str) -> Error {
-    Error::NoNodeAnswered { asked, is_write: true, advice: remedy.to_owned() }
+fn undelivered(asked: String, advice: &str) -> Error {
+    Error::NoNodeAnswered { asked, is_write: true, advice: advice.to_owned() }
 }
 
+/// Returns a number with its noun, such as `1 node` or `3 nodes`.
+fn counted(number: usize, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
+}
+
+/// Lists the addresses of `nodes` for a message.
 fn addresses(nodes: &[NodeAddr]) -> String {
     first_names(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>(), MAX_LISTED)
 }
@@ -390,7 +398,7 @@ const REFRESH_INTERVAL: Duration = Duration::SECOND;
 /// The timeout for ring refreshes and for previously unresponsive nodes.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The maximum number of nodes tried per ring refresh.
-const MAX_ASKED: usize = 3;
+const MAX_REFRESH_ATTEMPTS: usize = 3;
 /// How long an unresponsive node is tried last.
 const SILENT_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of nodes listed in a message.

@@ -1,10 +1,10 @@
 //! A local cluster: the processes that kvsim started, their proxies, and the active faults.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
-use std::{fs, iter};
 
 use kvsim_core::types::Time;
 use kvsim_core::types::clock::boot_id;
@@ -15,7 +15,7 @@ use kvsim_sim::api::{
 };
 
 use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
-use super::process::{Processes, Signal, last_words};
+use super::process::{Processes, Signal, exit_reason};
 use super::proxy::Network;
 
 pub struct LocalCluster {
@@ -43,7 +43,8 @@ impl LocalCluster {
     /// Starts the nodes `node1` and so on, and returns at once.
     pub fn start(
         engine: &'static dyn Engine,
-        (nodes, replicas): (usize, usize),
+        nodes: usize,
+        replicas: usize,
         settings: Vec<(String, String)>,
     ) -> Result<LocalCluster, Error> {
         let mut cluster = LocalCluster {
@@ -74,9 +75,9 @@ impl LocalCluster {
         self.created += 1;
         let directory = self.directory().join(format!("{}-{name}", self.created));
         fs::create_dir(&directory).map_err(cannot_start)?;
-        let mut port =
-            || Ok::<_, Error>(Port { own: self.free_port()?, advertised: self.free_port()? });
-        let site = Site { name: name.to_owned(), client: port()?, peer: port()?, directory };
+        let client = Port { own: self.free_port()?, advertised: self.free_port()? };
+        let peer = Port { own: self.free_port()?, advertised: self.free_port()? };
+        let site = Site { name: name.to_owned(), client, peer, directory };
 
         // Register marks before the node starts: an unrecognised connection cannot be cut.
         let marks = self.engine.marks(&site).into_iter().map(|mark| (mark, name.to_owned()));
@@ -84,11 +85,12 @@ impl LocalCluster {
         Ok(site)
     }
 
+    /// Reserves a random port that is not in use.
     fn free_port(&mut self) -> Result<u16, Error> {
         let mut rng = Rng::from_seed(boot_id::random());
-        let candidates = iter::repeat_with(|| PORTS.start + rng.below(PORTS.len() as u64) as u16);
         let mut failure = io::Error::other("no port is free");
-        for port in candidates.take(1_000) {
+        for _ in 0..1_000 {
+            let port = PORTS.start + rng.below(PORTS.len() as u64) as u16;
             match reserve(port) {
                 Ok(reservation) => {
                     self.reservations.push(reservation);
@@ -128,24 +130,21 @@ impl LocalCluster {
         for port in [site.client, site.peer] {
             self.network.open(name, port).map_err(cannot_start)?;
         }
-        self.processes.start(name, command, &site.directory).map_err(|failure| {
-            match failure.kind() {
-                ErrorKind::NotFound => {
-                    let message = format!(
-                        "the program `{}` is not in the PATH",
-                        command.get_program().display()
-                    );
-                    error(ErrorCode::EngineFailed, message, self.engine.how_to_install())
-                }
-                _ => cannot_start(failure),
+        match self.processes.start(name, command, &site.directory) {
+            Ok(()) => Ok(()),
+            Err(failure) if failure.kind() == ErrorKind::NotFound => {
+                let program = command.get_program().display();
+                let message = format!("the program `{program}` is not in the PATH");
+                Err(error(ErrorCode::EngineFailed, message, self.engine.how_to_install()))
             }
-        })
+            Err(failure) => Err(cannot_start(failure)),
+        }
     }
 
     /// Kills a node, and removes its files.
     pub fn discard(&mut self, name: &str) {
         self.stop(name);
-        self.network.change(|links| links.marks.retain(|(_, node)| node != name));
+        self.network.change(|links| links.marks.retain(|(_, owner)| owner != name));
         for node in self.nodes.extract_if(.., |node| node.site.name == name) {
             // Leftovers are removed with the cluster's directory.
             let _ = fs::remove_dir_all(node.site.directory);
@@ -162,11 +161,21 @@ impl LocalCluster {
         self.nodes.iter().map(|node| node.site.clone()).collect()
     }
 
+    fn names(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.site.name.clone()).collect()
+    }
+
+    /// Returns the names of the nodes whose process is not running.
+    pub fn down_nodes(&mut self) -> Vec<String> {
+        let mut names = self.names();
+        names.retain(|name| !self.processes.is_running(name));
+        names
+    }
+
     /// Returns the node's index, or E133 for an unknown name.
     pub fn index(&self, name: &str) -> Result<usize, Error> {
-        let known = || self.nodes.iter().map(|node| node.site.name.clone()).collect();
         let index = self.nodes.iter().position(|node| node.site.name == name);
-        index.ok_or_else(|| Error::UnknownNode { label: name.to_owned(), known: known() })
+        index.ok_or_else(|| Error::UnknownNode { label: name.to_owned(), known: self.names() })
     }
 
     /// Returns the state implied by the injected faults, without contacting the node.
@@ -192,7 +201,7 @@ impl LocalCluster {
         if self.processes.is_running(&site.name) {
             return Ok(());
         }
-        let message = format!("{} has exited: {}", site.name, last_words(&site.directory));
+        let message = format!("{} has exited: {}", site.name, exit_reason(&site.directory));
         let hint = if self.settings.is_empty() {
             "fix the cause, then try again"
         } else {
@@ -216,21 +225,17 @@ impl LocalCluster {
 
     /// Returns the nodes that are on no side of a partition, or an error if the sides are invalid.
     fn bystanders(&self, sides: &[Vec<String>]) -> Result<Vec<String>, Error> {
-        let mut named = BTreeSet::new();
+        let mut on_a_side = BTreeSet::new();
         for side in sides {
+            // A name may be repeated within one side.
             for name in side.iter().collect::<BTreeSet<_>>() {
                 self.index(name)?;
-                if !named.insert(name) {
+                if !on_a_side.insert(name) {
                     return Err(Error::TwoSides { label: name.clone() });
                 }
             }
         }
-        Ok(self
-            .nodes
-            .iter()
-            .map(|node| node.site.name.clone())
-            .filter(|name| !named.contains(name))
-            .collect())
+        Ok(self.names().into_iter().filter(|name| !on_a_side.contains(name)).collect())
     }
 
     /// Applies the active faults to the proxies.
@@ -252,20 +257,21 @@ impl LocalCluster {
 }
 
 impl FaultInjection for LocalCluster {
-    fn kill_node(&mut self, node: &str) -> Result<(), Error> {
-        self.check_up(node)?;
-        self.stop(node);
+    fn kill_node(&mut self, name: &str) -> Result<(), Error> {
+        self.check_up(name)?;
+        self.stop(name);
         Ok(())
     }
 
-    fn cut_power(&mut self, _node: &str) -> Result<PowerLossReport, Error> {
+    fn cut_power(&mut self, _name: &str) -> Result<PowerLossReport, Error> {
         let message =
             "a real node cannot lose power, because the operating system keeps its unsynced writes";
         Err(unsupported(message, "omit `--power-loss`, or use the simulated cluster"))
     }
 
     fn inject(&mut self, mut fault: Fault) -> Result<FaultReport, Error> {
-        // Real nodes cannot join during a partition, so the other side never grows.
+        // A single side is cut off from all other nodes. List them now, because real nodes cannot
+        // join during a partition.
         if let Fault::Partition { sides, .. } = &mut fault
             && sides.len() == 1
         {
@@ -313,28 +319,29 @@ impl FaultInjection for LocalCluster {
         Ok(FaultReport { bystanders, ..report(fault, true) })
     }
 
-    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error> {
-        self.check_up(node)?;
-        if !self.is_paused(node) {
-            return Err(Error::NotPaused { label: node.to_owned() });
+    fn resume_node(&mut self, name: &str) -> Result<FaultReport, Error> {
+        self.check_up(name)?;
+        if !self.is_paused(name) {
+            return Err(Error::NotPaused { label: name.to_owned() });
         }
-        self.processes.signal(node, Signal::Continue);
-        self.faults.retain(|fault| fault.node() != Some(node));
-        Ok(report(Fault::Pause { node: node.to_owned() }, false))
+        self.processes.signal(name, Signal::Continue);
+        self.faults.retain(|fault| fault.node() != Some(name));
+        Ok(report(Fault::Pause { node: name.to_owned() }, false))
     }
 
     fn heal_faults(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.faults.extract_if(.., |fault| fault.is_in(scope)).collect();
-        for paused in ended.iter().filter_map(Fault::node) {
-            self.processes.signal(paused, Signal::Continue);
+        for name in ended.iter().filter_map(Fault::node) {
+            self.processes.signal(name, Signal::Continue);
         }
         self.update_links();
 
-        let names = self.nodes.iter().map(|node| &node.site.name);
-        let down = names.filter(|name| scope == HealScope::All && !self.processes.is_running(name));
-        let notes = down
-            .map(|name| format!("{name} is down, and `restart {name}` brings it back"))
-            .collect();
+        let mut notes = Vec::new();
+        if scope == HealScope::All {
+            for name in self.down_nodes() {
+                notes.push(format!("{name} is down, and `restart {name}` brings it back"));
+            }
+        }
         HealReport { ended, conflicts: Vec::new(), notes }
     }
 }
@@ -350,17 +357,22 @@ fn report(fault: Fault, is_on: bool) -> FaultReport {
     }
 }
 
-/// Returns the (sender, receiver) links that a partition cuts.
+/// Returns the (sender, receiver) links that a partition cuts. A one-way partition cuts only the
+/// links from each side to the sides after it.
 fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
-    let nodes = || {
-        sides
-            .iter()
-            .enumerate()
-            .flat_map(|(side, names)| names.iter().map(move |name| (side, name)))
-    };
-    let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
-    let cut = pairs.filter(|((from, _), (to, _))| if is_one_way { from < to } else { from != to });
-    cut.map(|((_, from), (_, to))| (from.clone(), to.clone())).collect()
+    let mut links = Vec::new();
+    for (from, senders) in sides.iter().enumerate() {
+        for (to, receivers) in sides.iter().enumerate() {
+            let is_cut = if is_one_way { from < to } else { from != to };
+            if !is_cut {
+                continue;
+            }
+            for sender in senders {
+                links.extend(receivers.iter().map(|receiver| (sender.clone(), receiver.clone())));
+            }
+        }
+    }
+    links
 }
 
 /// Reserves a free TCP port against other kvsim clusters until the socket is dropped.

@@ -19,7 +19,7 @@ use std::process::{Child, Command, Stdio};
 /// The running nodes, by name.
 pub struct Processes {
     directory: PathBuf,
-    cleaner: Child,
+    watchdog: Child,
     children: BTreeMap<String, Child>,
 }
 
@@ -36,9 +36,9 @@ impl Processes {
         let directory = tempfile::Builder::new().prefix("kvsim-engine-").tempdir()?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", CLEAN_UP, "kvsim-cleaner"]).arg(directory.path());
-        let cleaner =
+        let watchdog =
             spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))?;
-        Ok(Processes { directory: directory.keep(), cleaner, children: BTreeMap::new() })
+        Ok(Processes { directory: directory.keep(), watchdog, children: BTreeMap::new() })
     }
 
     pub fn directory(&self) -> &Path {
@@ -50,7 +50,7 @@ impl Processes {
         let log = File::options().create(true).append(true).open(directory.join(LOG))?;
         command.current_dir(directory).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.children.insert(name.to_owned(), spawn_group(command)?);
-        self.tell_cleaner();
+        self.update_watchdog();
         Ok(())
     }
 
@@ -65,8 +65,8 @@ impl Processes {
     pub fn kill(&mut self, name: &str) {
         self.signal(name, Signal::Kill);
         if let Some(mut child) = self.children.remove(name) {
-            // Update the cleaner first, because the OS may reuse the PID after the wait.
-            self.tell_cleaner();
+            // Update the watchdog first, because the OS may reuse the PID after the wait.
+            self.update_watchdog();
             let _ = child.wait();
         }
     }
@@ -76,16 +76,17 @@ impl Processes {
         let is_running =
             self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
         if !is_running && self.children.remove(name).is_some() {
-            self.tell_cleaner();
+            self.update_watchdog();
         }
         is_running
     }
 
-    fn tell_cleaner(&mut self) {
+    /// Sends the watchdog the process groups to kill, as one line that replaces the previous one.
+    fn update_watchdog(&mut self) {
         let groups: String =
             self.children.values().map(|child| format!("-{} ", child.id())).collect();
-        if let Some(pipe) = &mut self.cleaner.stdin {
-            // Fails only if the cleaner was killed. `drop` still cleans up.
+        if let Some(pipe) = &mut self.watchdog.stdin {
+            // Fails only if the watchdog was killed. `drop` still cleans up.
             let _ = pipe.write_all((groups + "\n").as_bytes());
         }
     }
@@ -98,7 +99,7 @@ impl Drop for Processes {
         }
         let _ = fs::remove_dir_all(&self.directory);
         // Waiting closes the pipe.
-        let _ = self.cleaner.wait();
+        let _ = self.watchdog.wait();
     }
 }
 
@@ -120,14 +121,17 @@ impl KeyCleaner {
     }
 
     pub fn cancel(mut self) {
-        // Both fail only if somebody has killed the shell.
-        let _ = self.0.stdin.as_ref().map(|mut pipe| pipe.write_all(b"\n"));
+        // A line makes the shell exit without the cleanup. Writing and waiting fail only if the
+        // shell was killed.
+        if let Some(pipe) = &mut self.0.stdin {
+            let _ = pipe.write_all(b"\n");
+        }
         let _ = self.0.wait();
     }
 }
 
 /// Returns the lines of a node's log that best explain why it exited.
-pub fn last_words(directory: &Path) -> String {
+pub fn exit_reason(directory: &Path) -> String {
     let log = fs::read(directory.join(LOG)).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -164,7 +168,7 @@ fn spawn_group(_command: &mut Command) -> io::Result<Child> {
 #[cfg(not(unix))]
 fn signal_group(_child: &Child, _signal: Signal) {}
 
-/// The script of the cleaner. A dying node may still create a file, so the removal is tried twice.
+/// The script of the watchdog. A dying node may still create a file, so the removal is tried twice.
 const CLEAN_UP: &str = r#"
 while read -r line; do groups=$line; done
 for group in $groups; do kill -s KILL -- "$group"; done
@@ -184,6 +188,6 @@ mod tests {
             "panic: no space left on device\n\nmain.main()\n\tmain.go:28\n",
         )
         .unwrap();
-        assert_eq!(last_words(directory.path()), "panic: no space left on device");
+        assert_eq!(exit_reason(directory.path()), "panic: no space left on device");
     }
 }

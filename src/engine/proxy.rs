@@ -37,7 +37,7 @@ pub struct Network {
 /// The state of the links between the nodes.
 #[derive(Default)]
 pub struct Links {
-    /// Each mark, with the node that sends it.
+    /// Each mark, with the name of the node that sends it.
     pub marks: Vec<(String, String)>,
     /// The cut links, as (sender, receiver).
     pub cuts: BTreeSet<(String, String)>,
@@ -59,19 +59,19 @@ impl Network {
         self.links.borrow().is_cut(from, to)
     }
 
-    /// Opens the proxy in front of a port of `node`.
-    pub fn open(&mut self, node: &str, port: Port) -> io::Result<()> {
+    /// Opens the proxy in front of a port of the node `name`.
+    pub fn open(&mut self, name: &str, port: Port) -> io::Result<()> {
         let listener =
             self.runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port.advertised)))?;
         let task =
-            self.runtime.spawn(accept(listener, node.into(), port.own, self.links.subscribe()));
-        self.proxies.push((node.to_owned(), task));
+            self.runtime.spawn(accept(listener, name.into(), port.own, self.links.subscribe()));
+        self.proxies.push((name.to_owned(), task));
         Ok(())
     }
 
     /// Closes the proxies of a node, so that connections are refused as they are by a dead process.
-    pub fn close(&mut self, node: &str) {
-        for (_, task) in self.proxies.extract_if(.., |(name, _)| name == node) {
+    pub fn close(&mut self, name: &str) {
+        for (_, task) in self.proxies.extract_if(.., |(owner, _)| owner == name) {
             task.abort();
             let _ = self.runtime.block_on(task);
         }
@@ -86,25 +86,25 @@ impl Links {
     /// Returns the node whose mark comes first. A message may name other nodes after its sender.
     fn sender_of(&self, bytes: &[u8]) -> Option<&String> {
         let head = String::from_utf8_lossy(&bytes[..bytes.len().min(MARKED_BYTES)]);
-        self.marks
-            .iter()
-            .filter_map(|(mark, node)| Some((head.find(mark)?, node)))
-            .min()
-            .map(|(_, node)| node)
+        let found = self.marks.iter().filter_map(|(mark, name)| Some((head.find(mark)?, name)));
+        let (_offset, name) = found.min()?;
+        Some(name)
     }
 }
 
-async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::Receiver<Links>) {
+/// Relays each connection to the node `name`, which listens on `port`.
+async fn accept(listener: TcpListener, name: Arc<str>, port: u16, links: watch::Receiver<Links>) {
     // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                _ = connections.spawn(relay(stream, Arc::clone(&node), port, links.clone()))
+                connections.spawn(relay(stream, Arc::clone(&name), port, links.clone()));
             }
             // Probably out of file descriptors. Back off, so that other tasks can close some.
             Err(_) => sleep(Duration::from_millis(10)).await,
         }
+        // Free the tasks of closed connections.
         while connections.try_join_next().is_some() {}
     }
 }
@@ -112,7 +112,7 @@ async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::
 /// Connects to the node and relays bytes in both directions.
 async fn relay(
     outer: TcpStream,
-    node: Arc<str>,
+    name: Arc<str>,
     port: u16,
     links: watch::Receiver<Links>,
 ) -> io::Result<()> {
@@ -126,7 +126,7 @@ async fn relay(
     let (from_node, to_node) = inner.into_split();
     let peer = OnceLock::new();
     let direction =
-        |is_inbound| Direction { node: &node, peer: &peer, is_inbound, links: links.clone() };
+        |is_inbound| Direction { name: &name, peer: &peer, is_inbound, links: links.clone() };
     let inbound = direction(true).forward(from_peer, to_node, Rng::from_seed(seed));
     let outbound = direction(false).forward(from_node, to_peer, Rng::from_seed(!seed));
     tokio::join!(inbound, outbound);
@@ -135,8 +135,8 @@ async fn relay(
 
 /// One direction of a connection.
 struct Direction<'a> {
-    /// The node behind the proxy.
-    node: &'a str,
+    /// The name of the node behind the proxy.
+    name: &'a str,
     /// The connecting node, once its mark has been seen.
     peer: &'a OnceLock<String>,
     /// True for the bytes that go to the node behind the proxy.
@@ -149,6 +149,7 @@ impl Direction<'_> {
     async fn forward(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut rng: Rng) {
         let (sender, mut queue) = mpsc::channel(QUEUED_CHUNKS);
         let receive = async {
+            // Move the sender into this block, so that the queue closes when reading ends.
             let sender = sender;
             let mut buffer = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut buffer).await {
@@ -166,7 +167,8 @@ impl Direction<'_> {
                 }
                 self.until_healed().await;
                 if to.write_all(&chunk).await.is_err() {
-                    return queue.close();
+                    queue.close();
+                    return;
                 }
             }
             // A cut link delays the close too.
@@ -185,14 +187,19 @@ impl Direction<'_> {
         {
             self.peer.get_or_init(|| sender.clone());
         }
-        self.peer.get()?;
-        Some(Duration::from(links.latency.as_ref()?.sample(rng)))
+
+        // A connection without a mark belongs to a client, and has no delay.
+        match &links.latency {
+            Some(latency) if self.peer.get().is_some() => Some(latency.sample(rng).into()),
+            _ => None,
+        }
     }
 
+    /// Waits while this direction of the link is cut.
     async fn until_healed(&self) {
         let Some(peer) = self.peer.get() else { return };
         let (from, to) =
-            if self.is_inbound { (peer.as_str(), self.node) } else { (self.node, peer.as_str()) };
+            if self.is_inbound { (peer.as_str(), self.name) } else { (self.name, peer.as_str()) };
         // This fails only when the network is dropped.
         let _ = self.links.clone().wait_for(|links| !links.is_cut(from, to)).await;
     }

@@ -17,7 +17,8 @@ pub struct ReadBack<'a> {
     keys: Vec<Key>,
     /// The index of the next key.
     next: AtomicUsize,
-    read: AtomicUsize,
+    /// The number of keys that were read successfully.
+    successes: AtomicUsize,
     timeouts: AtomicUsize,
 }
 
@@ -25,7 +26,15 @@ impl<'a> ReadBack<'a> {
     pub fn new(history: &'a SharedHistory, level: Level, retry: &'a Retry) -> ReadBack<'a> {
         let keys =
             history.recorder().keys().iter().filter_map(|key| Key::new(&**key).ok()).collect();
-        ReadBack { history, level, retry, keys, next: 0.into(), read: 0.into(), timeouts: 0.into() }
+        ReadBack {
+            history,
+            level,
+            retry,
+            keys,
+            next: 0.into(),
+            successes: 0.into(),
+            timeouts: 0.into(),
+        }
     }
 
     /// Reads with `client`, plus `new_clients` if there are many keys. Returns the number of unread
@@ -49,7 +58,7 @@ impl<'a> ReadBack<'a> {
                 );
             }
         });
-        self.keys.len() - self.read.load(Relaxed)
+        self.keys.len() - self.successes.load(Relaxed)
     }
 
     /// Reads one key. Returns false when reading should stop.
@@ -62,15 +71,21 @@ impl<'a> ReadBack<'a> {
         let get =
             Request { cache: CacheMode::Peek, ..Request::new(key, &KeyAction::Get, self.level) };
         match self.history.call(client, &get) {
-            Ok(_) => self.read.fetch_add(1, Relaxed),
-            // The client tried several nodes, and may have timed out on them.
-            Err(Error::NoNodeAnswered { .. }) => self.timeouts.fetch_add(1, Relaxed),
-            Err(error) => {
-                self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed)
+            Ok(_) => {
+                self.successes.fetch_add(1, Relaxed);
             }
-        };
+            Err(error) if may_have_timed_out(&error) => {
+                self.timeouts.fetch_add(1, Relaxed);
+            }
+            Err(_) => {}
+        }
         true
     }
+}
+
+fn may_have_timed_out(error: &Error) -> bool {
+    // If no node answered, the client tried several, and may have timed out on them.
+    matches!(error, Error::NoNodeAnswered { .. }) || error.code() == ErrorCode::Timeout
 }
 
 /// Reads run in parallel, because one client would need minutes for a workload's keys on a slow

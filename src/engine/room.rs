@@ -46,7 +46,7 @@ pub struct Space {
     pub used: u64,
     pub limit: u64,
     /// The bytes that the next new key may allocate by resizing the store's hash table.
-    pub leap: u64,
+    pub rehash_bytes: u64,
     /// The number of keys that it has ever evicted.
     pub evictions: u64,
     /// True if the node rejects writes until an operator frees space.
@@ -73,8 +73,11 @@ impl Demand {
     pub(super) fn for_clients(options: &ClientsOptions, clients: usize) -> Demand {
         let (clients, value_size) = (clients as u64, options.value_size as u64);
         let keys = match options.ycsb {
+            // A load without a time limit writes every key.
             Some(Ycsb::Load) if options.duration == Duration::MAX => options.keys,
-            _ => u64::from(options.reads < 1.0),
+            // Any other workload may end after its first write.
+            _ if options.reads < 1.0 => 1,
+            _ => 0,
         };
         Demand {
             keys,
@@ -108,13 +111,13 @@ impl Room {
         }
 
         let mut gauges = Vec::new();
-        let mut measured = Vec::new();
+        let mut measurements = Vec::new();
         for node in self.access.endpoints() {
             let mut gauge = (footprint.gauge)(Arc::clone(&self.access));
-            measured.push((node.name.clone(), gauge.measure(&node)));
+            measurements.push((node.name.clone(), gauge.measure(&node)));
             gauges.push((node, gauge));
         }
-        locked(&self.account).admit(measured, demand)?;
+        locked(&self.account).admit(measurements, demand)?;
         for (node, gauge) in gauges {
             permit.watchers.push(self.watch(node, gauge)?);
         }
@@ -126,14 +129,16 @@ impl Room {
         let (sender, receiver) = mpsc::channel();
         let account = Arc::clone(&self.account);
         let watch = move || {
-            let mut seen = 0;
+            let mut last_requests = 0;
             while receiver.recv_timeout(MEASURE_EVERY.into()) == Err(RecvTimeoutError::Timeout) {
                 // Skip polling while idle: finished clients keep their permit until the next
                 // command.
                 let requests = locked(&account).requests;
-                if std::mem::replace(&mut seen, requests) == requests {
+                if requests == last_requests {
                     continue;
                 }
+                last_requests = requests;
+
                 // Ignore a down node: the owner may be testing a failover. Writes are still
                 // charged.
                 if let Ok(space) = gauge.measure(&node) {
@@ -167,28 +172,32 @@ impl Permit {
         if self.is_free {
             return Ok(());
         }
-        let written = if request.is_write() {
+        let value_size = if request.is_write() {
             Some(request.action.value().map_or(0, |value| value.len()))
         } else {
             None
         };
-        locked(&self.account).charge(request.key.bytes(), written)
+        locked(&self.account).charge(request.key.bytes(), value_size)
     }
 }
 
 /// A session's used and remaining quota, in bytes.
 struct Account {
     footprint: &'static Footprint,
+    /// The value of `--room`.
     granted: Option<u64>,
     /// The latest measurement per node.
     spaces: BTreeMap<String, Space>,
-    /// The estimate for all writes so far, and for the connections of the latest clients.
+    /// The estimate for all writes so far, plus `buffers`.
     taken: u64,
+    /// The estimate for the connections of the largest workload so far.
     buffers: u64,
+    /// The rest of the quota.
     left: u64,
     /// The charge so far per key hash, for stores that overwrite in place. The quota bounds its
     /// size.
     charges: HashMap<u64, u64>,
+    /// The number of requests so far. The nodes are polled only while it grows.
     requests: u64,
     /// The error that stops running workloads.
     alarm: Option<Diagnostic>,
@@ -196,33 +205,39 @@ struct Account {
 
 impl Account {
     fn new(footprint: &'static Footprint, granted: Option<u64>) -> Account {
-        let (spaces, charges) = (BTreeMap::new(), HashMap::new());
         Account {
             footprint,
             granted,
-            spaces,
+            spaces: BTreeMap::new(),
             taken: 0,
             buffers: 0,
             left: 0,
-            charges,
+            charges: HashMap::new(),
             requests: 0,
             alarm: None,
         }
     }
 
+    /// Computes the remaining quota from new measurements, and returns E124 unless `demand` fits.
     fn admit(
         &mut self,
-        measured: Vec<(String, Result<Space, Error>)>,
+        measurements: Vec<(String, Result<Space, Error>)>,
         demand: Demand,
     ) -> Result<(), Error> {
         // A connection has a buffer for the request, and one for the reply.
-        let per_client = self.footprint.per_client.map_or(0, |idle| idle + 2 * demand.value_size);
+        let per_client = match self.footprint.per_client {
+            Some(idle_bytes) => idle_bytes + 2 * demand.value_size,
+            None => 0,
+        };
         let new_buffers = (demand.clients * per_client).saturating_sub(self.buffers);
         let needed = self.cost(demand.keys, demand.bytes).saturating_add(new_buffers);
 
-        for (name, space) in measured {
+        for (name, space) in measurements {
             match space {
-                Ok(space) => _ = self.spaces.insert(name, space),
+                Ok(space) => {
+                    self.spaces.insert(name, space);
+                }
+                // `--room` or an earlier measurement makes up for a missing one.
                 Err(_) if self.granted.is_some() || self.spaces.contains_key(&name) => {}
                 Err(why) => {
                     let message = format!(
@@ -242,6 +257,7 @@ impl Account {
             ));
         }
 
+        // The session may use the rest of its share, but must not fill a node beyond the ceiling.
         self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
             let message = format!(
@@ -251,6 +267,8 @@ impl Account {
             );
             return Err(Error::External(self.refusal(message, needed).unchanged()));
         }
+
+        // Connections are charged now, and writes one by one.
         self.buffers += new_buffers;
         self.taken += new_buffers;
         self.left -= new_buffers;
@@ -258,16 +276,17 @@ impl Account {
         Ok(())
     }
 
-    /// Charges a request. `written` is the value size of a write.
-    fn charge(&mut self, key: &[u8], written: Option<usize>) -> Result<(), Error> {
+    /// Charges a request. `value_size` is `None` for a read.
+    fn charge(&mut self, key: &[u8], value_size: Option<usize>) -> Result<(), Error> {
         self.requests += 1;
         if let Some(alarm) = &self.alarm {
             return Err(Error::External(alarm.clone()));
         }
-        let Some(written) = written else { return Ok(()) };
+        let Some(value_size) = value_size else { return Ok(()) };
 
+        // An overwrite in place costs only its excess over the key's earlier charge.
         let hash = xxhash_rust::xxh3::xxh3_64(key);
-        let cost = self.cost(1, (key.len() + written) as u64);
+        let cost = self.cost(1, (key.len() + value_size) as u64);
         let growth = cost.saturating_sub(self.charges.get(&hash).copied().unwrap_or(0));
         if growth > self.left {
             let message = format!(
@@ -284,6 +303,7 @@ impl Account {
         Ok(())
     }
 
+    /// Records a measurement, and raises the alarm if the store is too full.
     fn on_measured(&mut self, node: &Endpoint, space: Space) {
         let before = self.spaces.insert(node.name.clone(), space);
         let alarm = if space.has_alarm {
@@ -309,6 +329,7 @@ impl Account {
         self.granted.unwrap_or_else(|| (self.headroom(100) / 10).min(MAX_SHARE))
     }
 
+    /// Returns the maximum fill level of a node, in percent.
     fn ceiling(&self) -> u64 {
         if self.granted.is_some() { GRANTED_CEILING } else { CEILING }
     }
@@ -321,11 +342,12 @@ impl Account {
     /// Returns E124 for a load that needs `needed` more bytes. The hint offers `--room` only if
     /// that would help.
     fn refusal(&self, mut message: String, needed: u64) -> Diagnostic {
-        if let Some((name, space)) =
-            self.spaces.iter().min_by_key(|(_, space)| headroom(space, self.ceiling()))
-        {
+        let fullest = self.spaces.iter().min_by_key(|(_, space)| headroom(space, self.ceiling()));
+        if let Some((name, space)) = fullest {
             message += &format!("; {name} uses {} of {}", size(space.used), size(space.limit));
         }
+
+        // If `--room` already grants enough, only the ceiling can be the cause.
         let is_at_ceiling =
             self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
         let hint = if is_at_ceiling || needed > self.headroom(GRANTED_CEILING) {
@@ -334,10 +356,10 @@ impl Account {
                  stops at {GRANTED_CEILING}% of it"
             )
         } else {
-            let wanted = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
-            let megabytes = wanted
-                .min(self.taken.saturating_add(self.headroom(GRANTED_CEILING)))
-                .div_ceil(1_000_000);
+            // Suggest twice the need and at least 10 MB, as far as the ceiling allows.
+            let suggestion = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
+            let available = self.taken.saturating_add(self.headroom(GRANTED_CEILING));
+            let megabytes = suggestion.min(available).div_ceil(1_000_000);
             format!("if the store can spare the space, start kvsim with `--room {megabytes}MB`")
         };
         Diagnostic::new(ErrorCode::NoRoom, message).hint(hint)
@@ -345,7 +367,7 @@ impl Account {
 }
 
 fn headroom(space: &Space, percent: u64) -> u64 {
-    (space.limit / 100 * percent).saturating_sub(space.used + space.leap)
+    (space.limit / 100 * percent).saturating_sub(space.used + space.rehash_bytes)
 }
 
 fn size(bytes: u64) -> String {

@@ -26,7 +26,7 @@ impl EngineUrl {
     /// Parses a URL. The port defaults to the engine's standard port.
     pub fn parse(text: &str) -> Result<EngineUrl, &'static str> {
         let (scheme, rest) = text.split_once("://").ok_or(FORM)?;
-        let (kind, usual_port) = match scheme {
+        let (kind, default_port) = match scheme {
             "kvsim" => return EngineUrl::parse_peers(rest.strip_suffix('/').unwrap_or(rest)),
             "etcd" | "etcds" | "http" | "https" => (EngineKind::Etcd, 2379),
             "valkey" | "valkeys" => (EngineKind::Valkey, 6379),
@@ -41,6 +41,7 @@ impl EngineUrl {
             );
         }
 
+        // Split `USER:PASSWORD@ADDRESSES/DATABASE?QUERY`, in which only the addresses are required.
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         // Otherwise part of a query could be mistaken for the host.
         if login.contains('?') {
@@ -49,18 +50,15 @@ impl EngineUrl {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
 
-        let (addresses, database) = if kind == EngineKind::Etcd {
-            let repeated = format!("{scheme}://");
-            let members =
-                rest.split(',').map(|member| member.strip_prefix(&repeated).unwrap_or(member));
-            let addresses = members
-                .map(|member| address(member.strip_suffix('/').unwrap_or(member), usual_port));
-            (addresses.collect::<Result<_, _>>()?, "")
+        let (addresses, path) = if kind == EngineKind::Etcd {
+            (etcd_addresses(rest, scheme, default_port)?, "")
         } else {
-            let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
-            (vec![address(server, usual_port)?], database)
+            let (server, path) = rest.split_once('/').unwrap_or((rest, ""));
+            (vec![address(server, default_port)?], path)
         };
-        let database = match database_in(query)?.as_deref().unwrap_or(database) {
+
+        // The `db` option overrides the number in the path.
+        let database = match database_in(query)?.as_deref().unwrap_or(path) {
             "" => 0,
             _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
             number => number
@@ -125,12 +123,28 @@ impl fmt::Debug for EngineUrl {
     }
 }
 
+/// Parses a comma-separated list of members. Each may repeat the scheme, and end with a slash.
+fn etcd_addresses(
+    list: &str,
+    scheme: &str,
+    default_port: u16,
+) -> Result<Vec<String>, &'static str> {
+    let prefix = format!("{scheme}://");
+    let mut addresses = Vec::new();
+    for member in list.split(',') {
+        let member = member.strip_prefix(&prefix).unwrap_or(member);
+        let member = member.strip_suffix('/').unwrap_or(member);
+        addresses.push(address(member, default_port)?);
+    }
+    Ok(addresses)
+}
+
 /// Returns `HOST:PORT`.
-fn address(text: &str, usual_port: u16) -> Result<String, &'static str> {
+fn address(text: &str, default_port: u16) -> Result<String, &'static str> {
     // An IPv6 address has colons of its own, inside brackets.
-    let (host, port) = match text.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
-        Some((host, port)) => (host, port.parse::<u16>().map_err(|_| FORM)?),
-        None => (text, usual_port),
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, port.parse().map_err(|_| FORM)?),
+        _ => (text, default_port),
     };
     let is_host =
         !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_[]:".contains(c));
@@ -161,7 +175,7 @@ fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     let text = percent_decode_str(text)
         .decode_utf8()
         .map_err(|_| "the user and the password must be UTF-8")?;
-    Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
+    Ok(if text.is_empty() { None } else { Some(text.into_owned()) })
 }
 
 const FORM: &str = "expected `etcd://HOST:PORT`, `valkey://HOST:PORT`, `redis://HOST:PORT` or \

@@ -128,9 +128,10 @@ impl Engine for Valkey {
     /// The first nodes become primaries; the rest are assigned to them round-robin.
     fn form(&self, nodes: &[Site], replicas: usize, retry: &Retry) -> Result<(), Error> {
         let (primaries, others) = nodes.split_at(nodes.len() / replicas);
-        let boundary = |nth: usize| nth * usize::from(SLOTS) / primaries.len();
+        let first_slot = |nth: usize| nth * usize::from(SLOTS) / primaries.len();
         for (nth, node) in primaries.iter().enumerate() {
-            let [first, last] = [boundary(nth), boundary(nth + 1) - 1].map(|slot| slot.to_string());
+            let first = first_slot(nth).to_string();
+            let last = (first_slot(nth + 1) - 1).to_string();
             cluster_command(node, &["ADDSLOTSRANGE", &first, &last])?;
             cluster_command(node, &["SET-CONFIG-EPOCH", &(nth + 1).to_string()])?;
         }
@@ -166,13 +167,15 @@ impl Engine for Valkey {
 
     fn replicas_of(&self, primary: &Site, others: &[Site]) -> Result<Vec<Site>, Error> {
         // The slot map omits a primary whose join failed, which has replicas but no slots.
-        let lines = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
-        let follows = |node: &&Site| {
-            lines.lines().any(|line| {
-                line.starts_with(&id(node)) && line.split(' ').nth(3) == Some(&id(primary))
-            })
-        };
-        Ok(others.iter().filter(follows).cloned().collect())
+        let listing = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
+
+        // A line begins with a node's id, and its fourth word is the id of that node's primary.
+        let primary_id = id(primary);
+        let replica_lines: Vec<&str> =
+            listing.lines().filter(|line| line.split(' ').nth(3) == Some(&primary_id)).collect();
+        let is_replica =
+            |node: &&Site| replica_lines.iter().any(|line| line.starts_with(&id(node)));
+        Ok(others.iter().filter(is_replica).cloned().collect())
     }
 
     /// The new node becomes a primary. Each other primary gives it the same share of its slots.
@@ -203,27 +206,7 @@ impl Engine for Valkey {
     ) -> Result<(), Error> {
         let all = [others, std::slice::from_ref(node)].concat();
         let map = slot_map(&others[0], &all)?;
-        let slots = map.slots_of(&node.name);
-        if !slots.is_empty() {
-            let heirs: Vec<&Site> =
-                others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
-            let stuck = |hint| {
-                let message =
-                    format!("{} is a primary, and cannot hand its slots to another", node.name);
-                Err(error(ErrorCode::NodeState, message, hint))
-            };
-            if is_down {
-                return stuck("run `wait failover` first, or restart it");
-            }
-            // Check this first: the `addnode` hint below is useless without slot migration.
-            check_can_move_slots(node)?;
-            if heirs.is_empty() {
-                return stuck("add another primary first, with `addnode NAME`");
-            }
-            for (heir, share) in heirs.iter().zip(slots.chunks(slots.len().div_ceil(heirs.len()))) {
-                move_slots(node, heir, share, retry)?;
-            }
-        }
+        hand_over_slots(node, is_down, others, &map, retry)?;
 
         for other in others {
             retry.until(|| {
@@ -261,7 +244,8 @@ fn slot_map(node: &Site, members: &[Site]) -> Result<SlotMap, Error> {
 /// Introduces a node to all `others`. Gossip would do that too, but takes seconds.
 fn meet(node: &Site, others: &[Site]) -> Result<(), Error> {
     for other in others {
-        let [client, bus] = [other.client, other.peer].map(|port| port.advertised.to_string());
+        let client = other.client.advertised.to_string();
+        let bus = other.peer.advertised.to_string();
         cluster_command(node, &["MEET", "127.0.0.1", &client, &bus])?;
     }
     Ok(())
@@ -273,28 +257,66 @@ fn check_can_move_slots(node: &Site) -> Result<(), Error> {
     let info = open(node)?.text(&["INFO"])?;
     let major = field(&info, "valkey_version")
         .and_then(|version| version.split('.').next()?.parse::<u32>().ok());
-    if major >= Some(9) {
+    if major.is_some_and(|major| major >= 9) {
         return Ok(());
     }
     let message = "this server lacks `CLUSTER MIGRATESLOTS`, which kvsim needs to move slots";
     Err(unsupported(message, "run `kvsim --engine valkey` with Valkey 9 or later"))
 }
 
+/// Spreads the slots of a leaving `node`, if it has any, evenly over the other primaries.
+fn hand_over_slots(
+    node: &Site,
+    is_down: bool,
+    others: &[Site],
+    map: &SlotMap,
+    retry: &Retry,
+) -> Result<(), Error> {
+    let slots = map.slots_of(&node.name);
+    if slots.is_empty() {
+        return Ok(());
+    }
+
+    let cannot_hand_over = |hint| {
+        let message = format!("{} is a primary, and cannot hand its slots to another", node.name);
+        error(ErrorCode::NodeState, message, hint)
+    };
+    if is_down {
+        return Err(cannot_hand_over("run `wait failover` first, or restart it"));
+    }
+    // Check this first: the `addnode` hint below is useless without slot migration.
+    check_can_move_slots(node)?;
+    let receivers: Vec<&Site> =
+        others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
+    if receivers.is_empty() {
+        return Err(cannot_hand_over("add another primary first, with `addnode NAME`"));
+    }
+
+    let shares = slots.chunks(slots.len().div_ceil(receivers.len()));
+    for (receiver, share) in receivers.iter().zip(shares) {
+        move_slots(node, receiver, share, retry)?;
+    }
+    Ok(())
+}
+
 /// Moves ascending `slots` with their keys, and waits until the donor has given them up.
 fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Result<(), Error> {
     let Some(first) = slots.first() else { return Ok(()) };
-    let ranges = slots.chunk_by(|slot, next| slot + 1 == *next);
-    let bounds: Vec<String> = ranges
-        .flat_map(|range| [range[0], range[range.len() - 1]])
-        .map(|it| it.to_string())
-        .collect();
+
+    // The command takes the first and the last slot of each run of consecutive slots.
+    let mut bounds = Vec::new();
+    for run in slots.chunk_by(|slot, next| slot + 1 == *next) {
+        bounds.push(run[0].to_string());
+        bounds.push(run[run.len() - 1].to_string());
+    }
     let bounds: Vec<&str> = bounds.iter().map(String::as_str).collect();
     let receiver_id = id(receiver);
     let words = [&["MIGRATESLOTS", "SLOTSRANGE"], &bounds[..], &["NODE", &receiver_id]].concat();
 
     // The donor rejects this until it knows the receiver, and while the migration is running.
     retry.until(|| {
-        if !slot_map(donor, std::slice::from_ref(donor))?.slots_of(&donor.name).contains(first) {
+        let map = slot_map(donor, std::slice::from_ref(donor))?;
+        if !map.slots_of(&donor.name).contains(first) {
             return Ok(());
         }
         cluster_command(donor, &words)?;

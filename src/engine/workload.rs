@@ -46,8 +46,8 @@ impl SharedHistory {
 
     fn end(&self, ticket: Option<Ticket>, request: &Request, result: &Result<OpReport, Error>) {
         let mut recorder = self.recorder();
-        if let Some(node) = request.sent_to.take() {
-            recorder.note_node(ticket, &node);
+        if let Some(name) = request.sent_to.take() {
+            recorder.note_node(ticket, &name);
         }
         recorder.end(ticket, result.as_ref(), self.clock.now());
     }
@@ -78,7 +78,9 @@ impl SharedHistory {
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.call_batch(requests);
-    let share = clock.elapsed() / answers.iter().flatten().count().max(1) as u64;
+    let elapsed = clock.elapsed();
+    let batched = answers.iter().flatten().count();
+    let share = elapsed / batched.max(1) as u64;
 
     let mut has_failed = false;
     let mut results = Vec::new();
@@ -172,6 +174,7 @@ pub struct BackgroundClients {
     faults: FaultLog,
 }
 
+/// The state that the client threads of one run share.
 struct SharedRun {
     plan: ClientsPlan,
     clock: MonotonicClock,
@@ -243,6 +246,7 @@ impl BackgroundClients {
         self.stop();
         let RunState { workload, ended, .. } = &mut *locked(&self.shared.state);
         end_intervals(workload, *ended);
+        // The last interval is cut short.
         if workload.interval_end().is_some() {
             workload.end_interval(*ended, None);
         }
@@ -271,12 +275,15 @@ impl Drop for BackgroundClients {
 }
 
 impl SharedRun {
+    /// Sends requests until the run is over.
     fn run_client(&self, mut client: Box<dyn Client>) {
-        while let Some((request, arrived)) = self.next_request() {
-            if self.clock.elapsed() - arrived > self.plan.access.timeout {
+        while let Some((request, arrival)) = self.next_request() {
+            // In an open loop, a request may time out while it waits for a free client.
+            if self.clock.elapsed() - arrival > self.plan.access.timeout {
                 self.with_workload(|workload, now, _| workload.on_unsent(&request, now));
                 continue;
             }
+
             let mut next = self.send_attempt(&mut *client, request);
             while let Some((request, wait)) = next {
                 self.wait_until(self.clock.elapsed() + wait);
@@ -289,6 +296,7 @@ impl SharedRun {
 
     /// Waits for the next request, and returns it with the time of its arrival.
     fn next_request(&self) -> Option<(WorkloadRequest, Duration)> {
+        // An open loop follows its schedule. In a closed loop, the next request arrives at once.
         let arrival = self.with_workload(|workload, now, rng| match workload.options.load {
             Load::Rate(rate) if !workload.is_over(Duration::ZERO) => {
                 workload.next_arrival(rate, rng)
@@ -379,7 +387,9 @@ pub fn client_count(load: Load) -> usize {
 
 /// Ends the intervals of the report that are over by `now`.
 fn end_intervals(workload: &mut Workload, now: Duration) {
-    while let Some(end) = workload.interval_end().filter(|end| *end <= now) {
+    while let Some(end) = workload.interval_end()
+        && end <= now
+    {
         workload.end_interval(end, None);
     }
 }

@@ -12,11 +12,12 @@
 //! A live page fetches layers on demand. A saved page has no server, so it embeds a selection.
 
 use std::collections::BTreeMap;
-use std::mem;
 
 use kvsim_core::ring::{Member, weighted_vnodes};
 use kvsim_core::types::{Key, escape};
-use kvsim_sim::api::recording::{KeySample, Label, RecordedEvent, Recording, RingMember, ShortKey};
+use kvsim_sim::api::recording::{
+    KeySample, Label, Movement, RecordedEvent, Recording, RingMember, ShortKey,
+};
 use kvsim_sim::api::summary::copies_by_node;
 use kvsim_sim::cluster::Cluster;
 use serde::Serialize;
@@ -62,19 +63,17 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
         ["walk", ring, text] => {
             let dial = find_dial(recording, ring)?;
             // Long keys are abbreviated, so look up the full key in the events.
-            let key = match events(recording).filter_map(key_of).find(|key| key.to_string() == text)
-            {
-                Some(known) => known.0.clone(),
+            let recorded = events(recording).filter_map(key_of).find(|key| key.to_string() == text);
+            let key = match recorded {
+                Some(key) => key.0.clone(),
                 None => typed_key(text)?,
             };
             Some(Layer::Walk(walk::draw(&dial, &key)))
         }
-        ["moved", wanted] => events(recording).find_map(|event| match event {
-            RecordedEvent::Moved { id, movement } if id == wanted => {
-                Some(Layer::Moved(Moved { panels: movement::panels(movement) }))
-            }
-            _ => None,
-        }),
+        ["moved", id] => {
+            let panels = movement::panels(find_movement(recording, id)?);
+            Some(Layer::Moved(Moved { panels }))
+        }
         _ => None,
     }
 }
@@ -83,11 +82,11 @@ fn events(recording: &Recording) -> impl Iterator<Item = &RecordedEvent> {
     recording.events.iter().map(|timed| &timed.event)
 }
 
-/// Returns the dial of the ring whose id is `wanted`.
-fn find_dial(recording: &Recording, wanted: &str) -> Option<Dial> {
+/// Returns the dial of the ring whose id is `wanted_id`.
+fn find_dial(recording: &Recording, wanted_id: &str) -> Option<Dial> {
     for event in events(recording) {
         if let RecordedEvent::Ring { id, members, replicas, .. } = event
-            && id == wanted
+            && id == wanted_id
         {
             return Some(Dial::new(members, *replicas));
         }
@@ -95,21 +94,33 @@ fn find_dial(recording: &Recording, wanted: &str) -> Option<Dial> {
     None
 }
 
-/// Replays the changes of the key sample, up to the one whose id is `wanted`.
-fn find_sample(recording: &Recording, wanted: &str) -> Option<KeySample> {
+/// Returns the join or the removal whose id is `wanted_id`.
+fn find_movement<'a>(recording: &'a Recording, wanted_id: &str) -> Option<&'a Movement> {
+    for event in events(recording) {
+        if let RecordedEvent::Moved { id, movement } = event
+            && id == wanted_id
+        {
+            return Some(movement);
+        }
+    }
+    None
+}
+
+/// Replays the changes of the key sample, up to the one whose id is `wanted_id`.
+fn find_sample(recording: &Recording, wanted_id: &str) -> Option<KeySample> {
     let mut sample = KeySample::default();
     for event in events(recording) {
         let RecordedEvent::Keys { id, change } = event else { continue };
         sample.apply(change);
-        if id == wanted {
+        if id == wanted_id {
             return Some(sample);
         }
     }
     None
 }
 
-/// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later
-/// layers.
+/// Draws the layers that a recording needs, by name. Each kind has a budget in bytes, which
+/// favours later layers.
 pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
     let names = LayerNames::new(recording);
     let mut layers = BTreeMap::new();
@@ -163,48 +174,60 @@ impl LayerNames {
         names
     }
 
-    /// Skips small changes when there are many dots. The page then reuses the previous drawing.
+    /// Adds the layers of dots. Skips small changes when there are many dots; the page then reuses
+    /// the previous drawing.
     fn add_dots(&mut self, recording: &Recording) {
         // The ids of the current ring and sample.
         let mut ring = "";
         let mut keys = None;
         let mut sample = KeySample::default();
         // The size of the sample in the last drawing.
-        let mut drawn = 0;
+        let mut drawn_keys = 0;
 
         for timed in &recording.events {
             let is_due = match &timed.event {
-                RecordedEvent::Ring { id, .. } => mem::replace(&mut ring, id) != id,
+                RecordedEvent::Ring { id, .. } => {
+                    let has_changed = ring != id;
+                    ring = id;
+                    has_changed
+                }
+                // Within a command, draw whenever the sample has doubled.
                 RecordedEvent::Keys { id, change } => {
                     keys = Some(id);
                     sample.apply(change);
-                    sample.keys.len() > 2 * drawn
+                    sample.keys.len() > 2 * drawn_keys
                 }
+                // Between commands, always draw a small sample, and a large one if it grew or
+                // shrank by over 5%.
                 RecordedEvent::Command { .. } | RecordedEvent::Answer { .. } => {
-                    sample.keys.len() <= FEW_KEYS || sample.keys.len().abs_diff(drawn) > drawn / 20
+                    let count = sample.keys.len();
+                    count <= FEW_KEYS || count.abs_diff(drawn_keys) > drawn_keys / 20
                 }
                 _ => false,
             };
             if is_due {
                 self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
-                drawn = sample.keys.len();
+                drawn_keys = sample.keys.len();
             }
         }
+
+        // The final state is always drawn.
         self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
     }
 
-    /// Follows the key in focus as `web/src/model/cluster.ts` does.
+    /// Adds the layers of walks. The page shows the walk of the key in focus, so this follows the
+    /// focus as `web/src/model/cluster.ts` does.
     fn add_walks(&mut self, recording: &Recording) {
         let mut ring = "";
         let mut focus = None;
         // All rings so far, and all keys that have been in focus.
         let mut rings = Vec::new();
-        let mut named = Vec::new();
+        let mut focused_keys = Vec::new();
         // The key in focus when the present command began, its number of requests, and the kinds of
         // its marks.
         let mut earlier_focus = None;
         let mut requests = 0;
-        let mut marks = Vec::new();
+        let mut mark_kinds = Vec::new();
 
         for event in events(recording) {
             let key = key_of(event);
@@ -215,16 +238,19 @@ impl LayerNames {
                 }
                 RecordedEvent::Command { text } => {
                     earlier_focus = focus;
-                    marks.clear();
+                    mark_kinds.clear();
+                    // A bulk command starts at the limit, so none of its requests gets the focus.
                     requests = if is_bulk(text) { SHOWN_REQUESTS } else { 0 };
                 }
-                RecordedEvent::Mark { kind, .. } if marks.contains(kind) => {
+                // Only a command's first mark of each kind moves the focus.
+                RecordedEvent::Mark { kind, .. } if mark_kinds.contains(kind) => {
                     self.other_walks.extend(key.map(|key| format!("walk/{ring}/{key}")));
                 }
                 RecordedEvent::Mark { kind, .. } => {
-                    marks.push(*kind);
+                    mark_kinds.push(*kind);
                     focus = key.or(focus);
                 }
+                // After too many requests, the focus returns to where it was before the command.
                 RecordedEvent::Start(start) if !start.sample => {
                     requests += 1;
                     focus = if requests <= SHOWN_REQUESTS { key } else { earlier_focus };
@@ -232,14 +258,16 @@ impl LayerNames {
                 RecordedEvent::Focus { .. } => focus = key.or(focus),
                 _ => continue,
             }
-            named.extend(focus);
-            self.shown_walks.extend(focus.map(|key| format!("walk/{ring}/{key}")));
+            if let Some(key) = focus {
+                focused_keys.push(key);
+                self.shown_walks.push(format!("walk/{ring}/{key}"));
+            }
         }
 
         // A viewer may look for a recent key on any of the rings.
-        named.dedup();
+        focused_keys.dedup();
         rings.dedup();
-        let recent = &named[named.len().saturating_sub(FEW_KEYS)..];
+        let recent = &focused_keys[focused_keys.len().saturating_sub(FEW_KEYS)..];
         for ring in rings {
             self.other_walks.extend(recent.iter().map(|key| format!("walk/{ring}/{key}")));
         }
@@ -283,12 +311,12 @@ impl RingSettings {
     /// Returns the settings that `cluster` would have with the given `vnodes` and `replicas`.
     pub fn new(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
         let levels = cluster.config().levels;
-        let holders = cluster.world_view().ring_members().len().min(replicas.into());
+        let replica_count = cluster.world_view().ring_members().len().min(replicas.into());
         RingSettings {
             vnodes,
             replicas,
-            read: levels.read.need(holders),
-            write: levels.write.need(holders),
+            read: levels.read.need(replica_count),
+            write: levels.write.need(replica_count),
         }
     }
 }

@@ -17,29 +17,14 @@ pub use timeline::timeline;
 
 /// Draws an operation's messages as a sequence diagram. `put` is the written value, if any.
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
-    let nodes = participants(trace);
+    let names = participants(trace);
     let messages = without_retries(&trace.messages);
-    let answered = trace.started + trace.took;
-    let end = |message: &TracedMessage| match message.end {
-        MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
-        MessageEnd::InFlight => answered,
-    };
+    let rows = rows(trace, &messages);
 
-    // A row is (time, message number). Each message ends in its own row, so that labels do not
-    // overlap. It starts in the first row with its send time; row (time, 0) is added if there is
-    // none.
-    let ends = messages.iter().enumerate().map(|(nth, message)| (end(message), nth + 1));
-    let mut rows: Vec<(Time, usize)> = ends.collect();
-    for message in &messages {
-        if rows.iter().all(|(at, _)| *at != message.sent) {
-            rows.push((message.sent, 0));
-        }
-    }
-    rows.sort_unstable();
-
-    let y = |row: (Time, usize)| 130.0 + 40.0 * rows.partition_point(|other| *other < row) as f64;
-    let x = |node: &str| {
-        290.0 + 210.0 * nodes.iter().position(|other| *other == node).unwrap_or(0) as f64
+    let y = |row: Row| 130.0 + 40.0 * rows.partition_point(|other| *other < row) as f64;
+    let x = |name: &str| {
+        let column = names.iter().position(|other| *other == name).unwrap_or(0);
+        290.0 + 210.0 * column as f64
     };
     let bottom = 120.0 + 40.0 * rows.len() as f64;
 
@@ -49,23 +34,23 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         None => format!("{operation} {}", short(key, 40)),
     };
     let mut svg =
-        Svg::new(f64::max(820.0, 270.0 + 210.0 * nodes.len() as f64), bottom + 70.0, &title);
+        Svg::new(f64::max(820.0, 270.0 + 210.0 * names.len() as f64), bottom + 70.0, &title);
     svg.text((24.0, 36.0), "large", &title);
-    for node in &nodes {
-        svg.text((x(node), 76.0), "middle bold", &short(node.as_bytes(), 20));
-        svg.line((x(node), 110.0), (x(node), bottom), "#c9ced6", "");
+    for name in &names {
+        svg.text((x(name), 76.0), "middle bold", &short(name.as_bytes(), 20));
+        svg.line((x(name), 110.0), (x(name), bottom), "#c9ced6", "");
     }
     svg.text((x(&trace.coordinator), 96.0), "middle dim", "coordinator");
     for row in &rows {
-        svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(trace.started)));
+        svg.text((84.0, y(*row)), "end dim", &timespan(row.time.since(trace.started)));
     }
 
     // Draw each message as an arrow, or as a dot if a node sends it to itself.
     for (nth, message) in messages.iter().enumerate() {
-        let from = (x(&message.from), y((message.sent, 0)));
-        let to = (x(&message.to), y((end(message), nth + 1)));
+        let from = (x(&message.from), y(Row::start_of(message)));
+        let to = (x(&message.to), y(Row::end_of(message, nth, trace)));
         let color = if message.from == trace.coordinator { COLORS[0] } else { COLORS[2] };
-        let (color, style, fate) = match message.end {
+        let (color, style, suffix) = match message.end {
             MessageEnd::Arrived(_) => (color, ARROW, ""),
             MessageEnd::Lost(_) => (COLORS[5], DASHED, ", lost"),
             MessageEnd::InFlight => (color, DASHED, ", on its way"),
@@ -76,11 +61,53 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
             svg.line(from, to, color, style)
         }
         let (gap, class) = if to.0 > from.0 { (12.0, "") } else { (-12.0, "end") };
-        svg.text((to.0 + gap, to.1), class, &format!("{}{fate}", message.kind.name()));
+        svg.text((to.0 + gap, to.1), class, &format!("{}{suffix}", message.kind.name()));
     }
 
     svg.text((24.0, bottom + 36.0), "bold", &outcome(trace));
     svg.finish()
+}
+
+/// A row of a sequence diagram. The rows are drawn in sorted order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Row {
+    time: Time,
+    /// The index of the message that ends in this row, if any.
+    message: Option<usize>,
+}
+
+impl Row {
+    /// Returns a row that sorts before all others with the send time of `message`.
+    fn start_of(message: &TracedMessage) -> Row {
+        Row { time: message.sent, message: None }
+    }
+
+    /// Returns the row in which `message` ends. A message still in flight ends with the operation.
+    fn end_of(message: &TracedMessage, index: usize, trace: &Explanation) -> Row {
+        let time = match message.end {
+            MessageEnd::Arrived(time) | MessageEnd::Lost(time) => time,
+            MessageEnd::InFlight => trace.started + trace.took,
+        };
+        Row { time, message: Some(index) }
+    }
+}
+
+/// Returns the sorted rows of a diagram.
+fn rows(trace: &Explanation, messages: &[&TracedMessage]) -> Vec<Row> {
+    // Each message ends in its own row, so that the labels do not overlap.
+    let mut rows = Vec::new();
+    for (index, message) in messages.iter().enumerate() {
+        rows.push(Row::end_of(message, index, trace));
+    }
+
+    // A message starts in the first row with its send time. Add such a row if there is none.
+    for message in messages {
+        if rows.iter().all(|row| row.time != message.sent) {
+            rows.push(Row::start_of(message));
+        }
+    }
+    rows.sort_unstable();
+    rows
 }
 
 /// Returns the messages to draw. A message that is lost again and again is drawn once.
@@ -95,6 +122,7 @@ fn without_retries(messages: &[TracedMessage]) -> Vec<&TracedMessage> {
     drawn
 }
 
+/// Returns the line below the diagram, which says how the operation ended.
 fn outcome(trace: &Explanation) -> String {
     let took = timespan(trace.took);
     let (result, acks, replicas, needed) = match &trace.answer {
@@ -130,6 +158,7 @@ fn failure(error: &Error) -> &'static str {
 
 type Point = (f64, f64);
 
+/// The text of an SVG document that is being built.
 struct Svg(String);
 
 impl Svg {
@@ -184,6 +213,7 @@ impl Svg {
     }
 }
 
+/// Returns printable text of at most `max_chars` characters.
 fn short(bytes: &[u8], max_chars: usize) -> String {
     let text = escape::abbreviated(bytes);
     if text.chars().count() <= max_chars {
@@ -193,6 +223,7 @@ fn short(bytes: &[u8], max_chars: usize) -> String {
     }
 }
 
+/// Escapes the text of an element.
 fn xml(text: &str) -> String {
     // `&` comes first, or the other escapes would be escaped again. XML does not allow U+FFFE and
     // U+FFFF at all.

@@ -42,7 +42,7 @@ pub fn run(
     } else {
         (TextStyle::default(), &mut output.notes)
     };
-    let ran = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
+    let result = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
         return Err(interrupt::stopped("benchmark"));
     }
@@ -50,7 +50,7 @@ pub fn run(
     for line in String::from_utf8_lossy(&notes).lines() {
         output.notice(line);
     }
-    ran.map(|succeeded| Response::Benchmarked { ops, succeeded })
+    Ok(Response::Benchmarked { ops, succeeded: result? })
 }
 
 /// The same limit as for `kvsim benchmark --ops`.

@@ -31,6 +31,7 @@ pub struct UsedKeys(Vec<Key>);
 
 impl UsedKeys {
     pub fn push(&mut self, key: &[u8]) {
+        // Drop duplicates and old keys now and then, so that the list stays bounded.
         if self.0.len() == 10 * RECENT_KEYS {
             self.0 = self.latest().into_iter().rev().cloned().collect();
         }
@@ -44,6 +45,7 @@ impl UsedKeys {
         self.latest().into_iter().map(|key| escape::word(key.bytes())).collect()
     }
 
+    /// Returns up to [`RECENT_KEYS`] distinct keys, newest first.
     fn latest(&self) -> Vec<&Key> {
         let mut seen = BTreeSet::new();
         self.0.iter().rev().filter(|key| seen.insert(*key)).take(RECENT_KEYS).collect()
@@ -69,53 +71,65 @@ enum WordRole {
 
 /// Returns the word at the end of `text`. After a space it is empty.
 pub fn word_at_end(text: &str) -> CursorWord<'_> {
-    // The finished words of the last statement.
-    let mut words: Vec<&str> = Vec::new();
-    // The offset of the unfinished word.
-    let mut start: Option<usize> = None;
-    let mut quote: Option<char> = None;
-    let mut escaped = false;
-    for (at, c) in text.char_indices() {
-        match quote {
-            Some(_) if escaped => escaped = false,
-            Some(open) if c == open => quote = None,
-            // Only double quotes have escapes.
-            Some(open) => escaped = c == '\\' && open == '"',
-            None if c == ';' || c == '\n' => {
-                words = Vec::new();
-                start = None;
-            }
-            None if c.is_whitespace() => {
-                if let Some(start) = start.take() {
-                    words.push(&text[start..at]);
-                }
-            }
-            None if start.is_none() => {
-                start = Some(at);
-                if matches!(c, '"' | '\'') {
-                    quote = Some(c);
-                }
-            }
-            None => {}
-        }
-    }
-
-    let start = start.unwrap_or(text.len());
+    let Statement { words, start, is_in_quote } = last_statement(text);
     let word = &text[start..];
-    let role = if let Some((name, before)) = words.split_first() {
-        match grammar::find(name) {
+    let role = match words.split_first() {
+        None => WordRole::Command,
+        Some((name, before)) => match grammar::find(name) {
             Some(spec) => role_in(spec, before, word),
             None => WordRole::Nothing,
-        }
-    } else {
-        WordRole::Command
+        },
     };
-    let found = CursorWord { start, word, role };
-    if quote.is_some() && !found.is_file() {
-        CursorWord { role: WordRole::Nothing, ..found }
-    } else {
-        found
+
+    let mut cursor_word = CursorWord { start, word, role };
+    if is_in_quote && !cursor_word.is_file() {
+        cursor_word.role = WordRole::Nothing;
     }
+    cursor_word
+}
+
+/// A statement that is still being typed.
+struct Statement<'a> {
+    /// The finished words.
+    words: Vec<&'a str>,
+    /// The byte offset of the unfinished word.
+    start: usize,
+    /// True if the unfinished word has an open quote.
+    is_in_quote: bool,
+}
+
+/// Splits the last statement of `text` into words.
+fn last_statement(text: &str) -> Statement<'_> {
+    let mut words: Vec<&str> = Vec::new();
+    let mut start: Option<usize> = None;
+    let mut quote: Option<char> = None;
+    let mut is_escaped = false;
+    for (offset, c) in text.char_indices() {
+        if let Some(opening) = quote {
+            if is_escaped {
+                is_escaped = false;
+            } else if c == opening {
+                quote = None;
+            } else if c == '\\' && opening == '"' {
+                // Only double quotes have escapes.
+                is_escaped = true;
+            }
+        } else if c == ';' || c == '\n' {
+            words.clear();
+            start = None;
+        } else if c.is_whitespace() {
+            if let Some(start) = start.take() {
+                words.push(&text[start..offset]);
+            }
+        } else if start.is_none() {
+            // A quote opens only at the start of a word.
+            start = Some(offset);
+            if matches!(c, '"' | '\'') {
+                quote = Some(c);
+            }
+        }
+    }
+    Statement { words, start: start.unwrap_or(text.len()), is_in_quote: quote.is_some() }
 }
 
 /// Returns the role of `word` in a command, after the arguments and flags `before` it.
@@ -136,7 +150,7 @@ fn role_in(spec: &'static Spec, before: &[&str], word: &str) -> WordRole {
     match awaited_value {
         Some(value) => WordRole::FlagValue(value.kind),
         None if word.starts_with('-') => WordRole::Flag(spec),
-        None => WordRole::Argument { spec, index: spec.place(index) },
+        None => WordRole::Argument { spec, index: spec.argument_index(index) },
     }
 }
 
@@ -158,18 +172,12 @@ impl CursorWord<'_> {
 
     /// Returns the display name and replacement text of each matching file.
     pub fn files(&self) -> Vec<(String, String)> {
-        let typed = match self.word.as_bytes() {
-            [quote @ (b'"' | b'\''), rest @ ..] => {
-                let Some((path, _)) = escape::unquote(*quote, &[rest, &[*quote]].concat()) else {
-                    return Vec::new();
-                };
-                String::from_utf8_lossy(&path).into_owned()
-            }
-            _ => self.word.to_owned(),
+        let Some(typed) = self.unquoted() else { return Vec::new() };
+        let (directory, prefix) = match typed.rfind(path::is_separator) {
+            Some(separator) => typed.split_at(separator + 1),
+            None => ("", typed.as_str()),
         };
-        let name_start = typed.rfind(path::is_separator).map_or(0, |at| at + 1);
-        let (directory, start) = typed.split_at(name_start);
-        let names = names_in(directory, start);
+        let names = names_in(directory, prefix);
 
         // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
         let path_of = |name: &String| format!("{directory}{name}");
@@ -191,57 +199,61 @@ impl CursorWord<'_> {
         files
     }
 
+    /// Returns the word without its opening quote and escapes, or `None` if it is malformed.
+    fn unquoted(&self) -> Option<String> {
+        let [quote @ (b'"' | b'\''), rest @ ..] = self.word.as_bytes() else {
+            return Some(self.word.to_owned());
+        };
+        // The user has not typed the closing quote yet.
+        let closed = [rest, &[*quote]].concat();
+        let (bytes, _) = escape::unquote(*quote, &closed)?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
     /// Returns the completions of the word, in the order in which they are offered.
     pub fn candidates(&self, names: &KnownNames) -> Vec<String> {
-        let commands = || SPECS.iter().flat_map(Spec::names).map(str::to_owned).collect();
-        let all: Vec<String> = match (self.role, self.kind()) {
-            (WordRole::Command, _) | (_, Some(ArgKind::Command)) => commands(),
-            (WordRole::Flag(spec), _) => {
-                spec.flags.iter().map(|flag| flag.name.to_owned()).collect()
-            }
-            (_, Some(ArgKind::Node | ArgKind::Sides)) if self.word.starts_with('@') => {
-                roles(&names.keys)
-            }
-            (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
-            (_, Some(ArgKind::NewNode)) => vec![free_id(&names.nodes)],
-            (_, Some(ArgKind::Key)) => names.keys.clone(),
-            (_, Some(ArgKind::NodeOrKey)) => {
-                names.nodes.iter().chain(&names.keys).cloned().collect()
-            }
-            (_, Some(ArgKind::Level)) => {
-                Level::ALL.iter().map(|level| level.name().to_owned()).collect()
-            }
-            (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
-            (_, Some(ArgKind::Failover)) => vec!["failover".to_owned()],
-            (_, Some(ArgKind::Clients)) => vec!["stop".to_owned()],
-            (_, Some(ArgKind::Setting)) => {
-                SettingName::ALL.map(|name| name.name().to_owned()).into()
-            }
-            (_, Some(ArgKind::Scope)) => HealScope::ALL.map(|scope| scope.name().to_owned()).into(),
-            (_, Some(ArgKind::EventKind)) => {
-                EventKind::ALL.map(|kind| kind.name().to_owned()).into()
-            }
-            (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
-            (_, Some(ArgKind::FileFormat)) => {
-                FileFormat::ALL.map(|format| format.name().to_owned()).into()
-            }
-            (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
-            (_, Some(ArgKind::DiskState)) => DiskFault::ALL
-                .map(DiskFault::name)
-                .into_iter()
-                .chain(["ok"])
-                .map(str::to_owned)
-                .collect(),
-            _ => Vec::new(),
+        let mut candidates = match self.role {
+            WordRole::Command => self.values(ArgKind::Command, names),
+            WordRole::Flag(spec) => to_strings(spec.flags.iter().map(|flag| flag.name)),
+            _ => match self.kind() {
+                Some(kind) => self.values(kind, names),
+                None => Vec::new(),
+            },
         };
 
         // Keys that differ only in case are different keys.
         let is_key = self.kind() == Some(ArgKind::Key);
-        let matches =
-            |start: &str| start == self.word || !is_key && start.eq_ignore_ascii_case(self.word);
-        all.into_iter()
-            .filter(|candidate| candidate.get(..self.word.len()).is_some_and(matches))
-            .collect()
+        candidates.retain(|candidate| {
+            let Some(prefix) = candidate.get(..self.word.len()) else { return false };
+            if is_key { prefix == self.word } else { prefix.eq_ignore_ascii_case(self.word) }
+        });
+        candidates
+    }
+
+    /// Returns the known values of an argument of this kind.
+    fn values(&self, kind: ArgKind, names: &KnownNames) -> Vec<String> {
+        match kind {
+            ArgKind::Command => to_strings(SPECS.iter().flat_map(Spec::names)),
+            ArgKind::Node | ArgKind::Sides if self.word.starts_with('@') => roles(&names.keys),
+            ArgKind::Node | ArgKind::Sides => names.nodes.clone(),
+            ArgKind::NewNode => vec![free_name(&names.nodes)],
+            ArgKind::Key => names.keys.clone(),
+            ArgKind::NodeOrKey => names.nodes.iter().chain(&names.keys).cloned().collect(),
+            ArgKind::Level => to_strings(Level::ALL.map(Level::name)),
+            ArgKind::Switch => to_strings(["on", "off"]),
+            ArgKind::Failover => to_strings(["failover"]),
+            ArgKind::Clients => to_strings(["stop"]),
+            ArgKind::Setting => to_strings(SettingName::ALL.map(SettingName::name)),
+            ArgKind::Scope => to_strings(HealScope::ALL.map(HealScope::name)),
+            ArgKind::EventKind => to_strings(EventKind::ALL.map(EventKind::name)),
+            ArgKind::Stage => to_strings(KillStage::ALL.map(KillStage::name)),
+            ArgKind::FileFormat => to_strings(FileFormat::ALL.map(FileFormat::name)),
+            ArgKind::Workload => to_strings(Ycsb::ALL.map(Ycsb::name)),
+            ArgKind::DiskState => {
+                to_strings(DiskFault::ALL.map(DiskFault::name).into_iter().chain(["ok"]))
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the names of the remaining arguments, if the cursor follows a space.
@@ -262,9 +274,13 @@ impl CursorWord<'_> {
     }
 }
 
-/// Returns the readable names in `directory` that begin with `start`. The name of a directory ends
+fn to_strings(words: impl IntoIterator<Item = &'static str>) -> Vec<String> {
+    words.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the readable names in `directory` that begin with `prefix`. The name of a directory ends
 /// with a slash.
-fn names_in(directory: &str, start: &str) -> BTreeSet<String> {
+fn names_in(directory: &str, prefix: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let directory = Path::new(".").join(paths::expand_home(directory));
     let Ok(entries) = directory.read_dir() else { return names };
@@ -273,7 +289,7 @@ fn names_in(directory: &str, start: &str) -> BTreeSet<String> {
         if entry.path().is_dir() {
             name.push('/');
         }
-        if name.starts_with(start) {
+        if name.starts_with(prefix) {
             names.insert(name);
         }
     }
@@ -291,10 +307,10 @@ fn roles(keys: &[String]) -> Vec<String> {
 }
 
 /// Returns the first of `node1`, `node2` and so on that is not taken.
-fn free_id(taken: &[String]) -> String {
-    let is_free = |id: &String| !taken.iter().any(|known| known.eq_ignore_ascii_case(id));
-    let mut ids = (1..).map(|number: u32| format!("node{number}"));
-    ids.find(is_free).expect("there are more numbers than nodes")
+fn free_name(names: &[String]) -> String {
+    let is_free = |name: &String| !names.iter().any(|other| other.eq_ignore_ascii_case(name));
+    let mut candidates = (1..).map(|number: u32| format!("node{number}"));
+    candidates.find(is_free).expect("there are more numbers than nodes")
 }
 
 #[cfg(test)]

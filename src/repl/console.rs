@@ -38,11 +38,12 @@ pub struct Console {
     data_dir: Option<PathBuf>,
     /// True if standard input is a pipe or a file that only `load -` reads.
     pub has_data_input: bool,
+    /// True after `timing on`: each command reports its wall-clock time.
     is_timing: bool,
 }
 
 /// The outcome of a statement, after its output is printed.
-pub struct Ran {
+pub struct StatementOutcome {
     pub flow: Flow,
     pub error: Option<CommandError>,
 }
@@ -75,7 +76,7 @@ impl Console {
         session: &mut Session,
         mut input: Input,
         driver: &mut dyn Driver,
-    ) -> io::Result<Ran> {
+    ) -> io::Result<StatementOutcome> {
         input.check(|parsed, _| {
             driver.allow(parsed)?;
             self.check_files(&parsed.command)?;
@@ -95,7 +96,7 @@ impl Console {
 
         if !confirm(session, &mut input, driver) {
             self.output.notice("Nothing was changed.");
-            return Ok(Ran { flow: Flow::Continue, error: None });
+            return Ok(StatementOutcome { flow: Flow::Continue, error: None });
         }
 
         let name = input.name().map(str::to_owned);
@@ -112,7 +113,7 @@ impl Console {
         if let Some(stopwatch) = stopwatch {
             self.output.notice(&format!("Took {} (wall clock).", timespan(stopwatch.elapsed())));
         }
-        Ok(Ran { flow: Flow::after(&result), error: result.err() })
+        Ok(StatementOutcome { flow: Flow::after(&result), error: result.err() })
     }
 
     /// Prints an error that arose outside the session. An output error ends the REPL instead.
@@ -130,6 +131,7 @@ impl Console {
         Ok(Flow::after(&result))
     }
 
+    /// Prints background events through `driver`.
     pub fn report(
         &mut self,
         reports: impl IntoIterator<Item = Report>,
@@ -225,6 +227,7 @@ impl Console {
             return save::check_outside(path, self.data_dir.as_deref());
         }
 
+        // A `dump` that gets here writes to standard output.
         let refusal = match command {
             Command::Bulk(BulkCommand::Load { path, .. })
                 if paths::is_stream(path) && !self.has_data_input =>
@@ -249,7 +252,8 @@ impl Console {
 
     /// Remembers the keys of a command. A `ring` without a key gets the last one that was read or
     /// written.
-    fn track_keys(&mut self, ParsedCommand { command, effect, .. }: &mut ParsedCommand) {
+    fn track_keys(&mut self, parsed: &mut ParsedCommand) {
+        let ParsedCommand { command, effect, .. } = parsed;
         if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
             key.clone_from(&self.last_key);
         }
@@ -259,6 +263,7 @@ impl Console {
             && let Some(key) = keys.last()
             && Key::new(key).is_ok()
         {
+            // This runs for every request, so reuse the allocation.
             (*key).clone_into(self.last_key.get_or_insert_default());
         }
         for key in keys {
@@ -267,7 +272,7 @@ impl Console {
     }
 }
 
-impl Ran {
+impl StatementOutcome {
     /// Returns true after an error that may have spoiled a transaction, and that does not say so
     /// itself.
     pub fn may_have_spoiled(&self) -> bool {
@@ -279,6 +284,8 @@ impl Ran {
 /// no.
 fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
     let Some(editor) = driver.editor() else { return true };
+
+    // If the session cannot form the question, the statement goes on and fails with that error.
     let mut question = None;
     input.check(|parsed, _| {
         question = session.question_before(&parsed.command)?;
@@ -306,6 +313,7 @@ fn is_single_request(command: &Command) -> bool {
     !matches!(command, DataCommand::PutMany { .. } | DataCommand::GetMany { .. })
 }
 
+/// Prints the progress of a command, and the background events that occur during it.
 struct PrintedProgress<'a> {
     output: &'a mut Printer,
     driver: &'a mut dyn Driver,

@@ -166,27 +166,37 @@ pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
         answer if answer.starts_with('q') => NextChapter::End,
         answer if answer.starts_with('b') => NextChapter::Back,
         "" | "n" | "next" => NextChapter::Forward,
-        answer => answer.parse().map_or(NextChapter::List, NextChapter::Chapter),
+        answer if let Ok(number) = answer.parse() => NextChapter::Chapter(number),
+        _ => NextChapter::List,
     }
 }
 
 /// Extracts the commands from pasted text. In a transcript, these are the lines that start with a
 /// prompt.
 pub fn typed_in(text: &str) -> Cow<'_, str> {
-    let mut typed: Vec<String> = Vec::new();
+    let mut commands: Vec<String> = Vec::new();
     let mut offset = 0;
     for line in text.split('\n') {
-        let before = text.get(..offset).unwrap_or_default();
+        let before = &text[..offset];
         offset += line.len() + 1;
-        match (typed.last_mut(), after_prompt(line.trim_start())) {
-            (Some(last), _) if split::is_open(last.as_bytes()) => last.extend(["\n", line]),
-            // A prompt inside quotes is part of a value.
-            (None, Some(_)) if split::is_open(before.as_bytes()) => break,
-            (_, Some(command)) => typed.push(command.to_owned()),
-            (_, None) => {}
+
+        // A command with an open quote continues on this line.
+        if let Some(last) = commands.last_mut()
+            && split::is_open(last.as_bytes())
+        {
+            last.push('\n');
+            last.push_str(line);
+            continue;
         }
+
+        let Some(command) = after_prompt(line.trim_start()) else { continue };
+        // If the first prompt is inside quotes, it is part of a value, and this is no transcript.
+        if commands.is_empty() && split::is_open(before.as_bytes()) {
+            break;
+        }
+        commands.push(command.to_owned());
     }
-    if typed.is_empty() { text.into() } else { typed.join("\n").into() }
+    if commands.is_empty() { text.into() } else { commands.join("\n").into() }
 }
 
 /// Strips a leading prompt, including a transaction prompt such as `kvsim t1> `.
@@ -211,7 +221,7 @@ fn history_file() -> Option<PathBuf> {
     // A symlink to /dev/null disables history. Saving would try to chmod the device.
     let is_special =
         path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
-    (path.is_absolute() && !is_special).then_some(path)
+    if path.is_absolute() && !is_special { Some(path) } else { None }
 }
 
 /// Creates a file unless it exists, and makes it readable by its owner only.
@@ -254,9 +264,9 @@ struct Helper {
 /// remaining input.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let open =
+        let is_open =
             io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());
-        Ok(if open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
+        Ok(if is_open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
     }
 }
 

@@ -2,13 +2,16 @@
 //!
 //! This module also reports background events, reserves a guest's quota, and runs `check` and
 //! `benchmark`.
+//!
+//! On an external cluster, the session is the *operator* of kvsim nodes, but only a *guest* on
+//! etcd, Valkey or Redis.
 
 mod demand;
 mod reports;
 
 use std::collections::BTreeSet;
 
-pub(super) use self::reports::{comparison, opening, removed_keys};
+pub(super) use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
@@ -37,7 +40,7 @@ pub(super) fn run(
     // A node may have exited since the last command.
     cluster.note_faults(false);
 
-    let answer = match command {
+    let result = match command {
         // As the operator, kvsim records no history and starts no clients.
         command if cluster.is_operator() => run_plain(cluster, command, progress),
         Command::Time(TimeCommand::Check { .. })
@@ -50,7 +53,7 @@ pub(super) fn run(
         progress.report(Report::Note(detour))?;
     }
 
-    match answer {
+    match result {
         // Leave verdicts unwrapped, because the script driver matches on them.
         Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
@@ -64,7 +67,7 @@ pub(super) fn run(
         {
             Err(CommandError::Stopped {
                 command: spec.name,
-                holds: format!(": {}", error.diagnostic().message),
+                detail: format!(": {}", error.diagnostic().message),
             })
         }
         Err(error) => Err(error),
@@ -73,7 +76,7 @@ pub(super) fn run(
 
 /// Converts an interrupted command's error into one that reports its progress.
 fn stopped(spec: &Spec, error: CommandError) -> CommandError {
-    let holds = match error {
+    let detail = match error {
         CommandError::Load { line, .. } => {
             format!(" at line {line}")
         }
@@ -91,7 +94,7 @@ fn stopped(spec: &Spec, error: CommandError) -> CommandError {
         CommandError::Cluster { .. } => String::new(),
         error => return error,
     };
-    CommandError::Stopped { command: spec.name, holds }
+    CommandError::Stopped { command: spec.name, detail }
 }
 
 /// Executes a command as on any backend, within the rules for a guest.
@@ -107,6 +110,8 @@ fn run_plain(
             None => None,
         };
     }
+
+    // Some commands need a report first, or change how keys are put.
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
@@ -124,6 +129,8 @@ fn run_plain(
     let response = command::execute(cluster, command, &mut |milestone| progress.show(milestone));
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
+
+    // Add what only this engine knows.
     match response? {
         Response::Filled { keys, took, .. } => {
             Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() })
@@ -160,16 +167,16 @@ fn check(
     // Just after a heal, the old primary may still serve a value that it is about to lose.
     let mut show = |waited, limit| progress.show(Milestone::Advanced(waited, limit));
     if cluster.is_healed()
-        && let Err(unsettled) = cluster.wait_for_failover(&mut show)
+        && let Err(error) = cluster.wait_for_failover(&mut show)
     {
-        progress.report(Report::Note(unsettled.diagnostic().message))?;
+        progress.report(Report::Note(error.diagnostic().message))?;
     }
 
     let unread = cluster.read_back(&mut |done, all| progress.show(Milestone::Checked(done, all)));
     if cluster.must_stop() {
         return Err(CommandError::Stopped {
             command: "check",
-            holds: " without a result".to_owned(),
+            detail: " without a result".to_owned(),
         });
     }
     Ok(verdict::judge(&cluster.history(), unread))
@@ -194,7 +201,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
     let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
 
     if cluster.must_stop() {
-        return Err(CommandError::Stopped { command: "benchmark", holds: String::new() });
+        return Err(CommandError::Stopped { command: "benchmark", detail: String::new() });
     }
     if reports.iter().all(ClientsReport::has_only_failures)
         && let Some((_, frequent)) = reports::most_frequent_error(&reports)

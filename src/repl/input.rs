@@ -6,7 +6,7 @@
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 
-use crate::command::grammar::{self, SessionCommand, TransactionCommand};
+use crate::command::grammar::{self, SessionCommand, Spec, TransactionCommand};
 use crate::command::{
     Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest,
 };
@@ -29,8 +29,10 @@ pub struct Typed {
 
 /// The failure of a statement that is not executed.
 pub struct Refusal {
+    /// The name of the command, if it is known.
     name: Option<String>,
     pub error: CommandError,
+    /// The step that a transaction loses by this failure, if any.
     pub step: Option<LostStep>,
 }
 
@@ -39,9 +41,10 @@ pub struct Refusal {
 pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
     match split::statements(line) {
         // The whole line has been checked, so `flatten` drops no error.
-        Ok(all) => {
-            Box::new(all.flatten().map(|one| Input::new(split::joined(&one.words), parse(one))))
-        }
+        Ok(statements) => Box::new(statements.flatten().map(|statement| {
+            let text = split::joined(&statement.words);
+            Input::new(text, parse(statement))
+        })),
         Err(error) => {
             let text = String::from_utf8_lossy(line).into_owned();
             Box::new([Input::new(text, Err(error))].into_iter())
@@ -138,39 +141,49 @@ impl LostStep {
     ///
     /// A failed `begin` or `switch` enters a spoiled transaction. Otherwise later steps would run
     /// outside any transaction.
-    pub fn spoil(&self, open: &mut OpenTransactions) -> Option<Spoils> {
-        let which = match (open.current(), self.enters) {
-            (Some(_), _) => Spoils::Current,
-            (None, Some(_)) if open.names().is_empty() => Spoils::New,
-            (None, Some(entered)) => entered,
-            (None, None) => return None,
+    pub fn spoil(&self, transactions: &mut OpenTransactions) -> Option<Spoils> {
+        let spoiled = if transactions.current().is_some() {
+            Spoils::Current
+        } else {
+            // Outside a transaction, only a `begin` or a `switch` has anything to spoil.
+            let entered = self.enters?;
+            if transactions.names().is_empty() { Spoils::New } else { entered }
         };
-        if open.failed_step().is_none() {
-            open.spoil(which, &self.step);
+
+        if transactions.failed_step().is_none() {
+            transactions.spoil(spoiled, &self.step);
         }
-        Some(which)
+        Some(spoiled)
     }
 }
 
 /// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a
 /// `switch NAME`.
+///
+/// The last statement that enters or leaves a transaction decides. A misspelt command counts as
+/// entering, but not as leaving.
 pub fn entered_by(line: &str) -> Option<Spoils> {
     // The line may be huge. A search for one character uses `memrchr`, but a search for two decodes
     // every character.
     for statement in line.rsplit('\n').flat_map(|part| part.rsplit(';')) {
         let mut words = statement.split_whitespace();
-        let Some(typed) = words.next() else { continue };
-        let known = grammar::find(typed);
-        let meant = known.or_else(|| {
-            let guess = suggest::synonym(typed).or_else(|| grammar::nearest(typed))?;
-            grammar::find(guess)
-        });
-        match meant.map(|spec| spec.name) {
-            Some("begin") => return Some(Spoils::New),
-            Some("switch") => return words.next().map(|_| Spoils::All),
-            Some("commit" | "abort") if known.is_some() => return None,
+        let Some(word) = words.next() else { continue };
+        let exact = grammar::find(word);
+        let Some(spec) = exact.or_else(|| guess_command(word)) else { continue };
+
+        match spec.name {
+            "begin" => return Some(Spoils::New),
+            "switch" if words.next().is_some() => return Some(Spoils::All),
+            "switch" => return None,
+            "commit" | "abort" if exact.is_some() => return None,
             _ => {}
         }
     }
     None
+}
+
+/// Returns the command that an unknown word probably means.
+fn guess_command(word: &str) -> Option<&'static Spec> {
+    let name = suggest::synonym(word).or_else(|| grammar::nearest(word))?;
+    grammar::find(name)
 }

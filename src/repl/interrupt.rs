@@ -38,7 +38,8 @@ impl CtrlC {
         // If a handler is already installed, keep it.
         let _ = ctrlc::set_handler(move || {
             // The flag is cleared before each typed line, so the count starts again with it.
-            repeats = if flag.swap(true, Ordering::Relaxed) { repeats + 1 } else { 0 };
+            let was_set = flag.swap(true, Ordering::Relaxed);
+            repeats = if was_set { repeats + 1 } else { 0 };
             if repeats >= MAX_REPEATS {
                 process::exit(SessionStatus::Interrupted as i32);
             }
@@ -65,7 +66,7 @@ impl CtrlC {
 
 /// Returns the error for Ctrl-C during a command that runs on clusters of its own.
 pub(crate) fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, holds: "; your cluster is unchanged".to_owned() }
+    CommandError::Stopped { command, detail: "; your cluster is unchanged".to_owned() }
 }
 
 /// The number of repeated Ctrl-C presses that forces an exit.

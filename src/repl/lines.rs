@@ -124,32 +124,39 @@ pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
 /// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the
 /// parser refuses it.
 fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    let mut read_line = move || {
-        let mut line = Vec::new();
-        let count = reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line)?;
-        let has_end = line.pop_if(|last| *last == b'\n').is_some();
-        if !has_end && count > MAX_LINE {
-            // The rest of the line must not run as a command of its own.
-            let skipped = reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')?;
-            // A device such as /dev/zero never ends its line.
-            if skipped == MAX_SKIPPED {
-                return Err(io::Error::other("a line is too long"));
-            }
+    iter::from_fn(move || read_line(&mut reader).transpose())
+}
+
+/// Reads one of the [`lines`], or returns `None` at the end of the input.
+fn read_line(reader: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    let count = reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line)?;
+    if count == 0 {
+        return Ok(None);
+    }
+
+    if line.ends_with(b"\n") {
+        line.pop();
+    } else if count > MAX_LINE {
+        // The rest of the line must not run as a command of its own.
+        let skipped = reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')?;
+        // A device such as /dev/zero never ends its line.
+        if skipped == MAX_SKIPPED {
+            return Err(io::Error::other("a line is too long"));
         }
-        if count == 0 { Ok(None) } else { Ok(Some(line)) }
-    };
-    iter::from_fn(move || read_line().transpose())
+    }
+    Ok(Some(line))
 }
 
 /// Batches the available lines, because a thread wakeup per line costs more than a put.
 fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> {
     iter::from_fn(move || {
-        let mut batch = vec![lines(&mut reader).next()?];
-        // Only whole lines: the batch must not wait for the rest of one.
-        let whole =
-            reader.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        batch.extend(lines(&reader.buffer()[..whole]));
-        reader.consume(whole);
+        // Wait for one line. Then add the complete lines in the buffer, which need no wait.
+        let mut batch = vec![read_line(&mut reader).transpose()?];
+        if let Some(last_newline) = reader.buffer().iter().rposition(|byte| *byte == b'\n') {
+            batch.extend(lines(&reader.buffer()[..=last_newline]));
+            reader.consume(last_newline + 1);
+        }
         Some(batch)
     })
 }
@@ -165,6 +172,7 @@ fn without_byte_order_mark(lines: ScriptLines) -> ScriptLines {
     }))
 }
 
+/// Returns the lines of a batch. Only the last one may be followed by a wait.
 fn script_lines(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptLine>> {
     let count = batch.len();
     (1..).zip(batch).map(move |(number, line)| script_line(line, number < count))

@@ -41,12 +41,12 @@ pub fn simulated(
         }
         None => None,
     };
-    let (simulation, mut opened) =
+    let (simulation, mut report) =
         Simulation::open(options, data_dir, records, output.interrupt.clone())?;
     drop(spinner);
 
     let cluster = simulation.cluster();
-    let ids = cluster.members();
+    let names = cluster.members();
     if let Some(path) = directory
         && let Some((flag, actual)) = contradiction(options, cluster)
     {
@@ -56,16 +56,16 @@ pub fn simulated(
     }
 
     if options.ignores_environment {
-        opened.notes.push(
+        report.notes.push(
             "KVSIM_DATA_DIR applies only to the prompt; pass `--data-dir` to keep this data"
                 .to_owned(),
         );
     }
     if options.is_interactive() {
-        let banner = banner(cluster, &ids, &opened, directory);
-        output.greet(&banner, &opened.notes, Some(suggestions(&ids)));
+        let banner = banner(cluster, &names, &report, directory);
+        output.greet(&banner, &report.notes, Some(suggestions(&names)));
     } else {
-        output.greet(&[opening(cluster, &opened, directory)], &opened.notes, None);
+        output.greet(&[opening(cluster, &report, directory)], &report.notes, None);
     }
 
     Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
@@ -73,11 +73,11 @@ pub fn simulated(
 
 /// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead.
 fn contradiction(options: &SessionOptions, cluster: &Cluster) -> Option<(String, String)> {
-    let ids = cluster.members();
+    let names = cluster.members();
     if let Some(nodes) = options.nodes
-        && nodes != ids.len()
+        && nodes != names.len()
     {
-        let actual = format!("{} ({})", plural(ids.len(), "node"), ids.join(", "));
+        let actual = format!("{} ({})", plural(names.len(), "node"), names.join(", "));
         return Some((format!("--nodes {nodes}"), actual));
     }
 
@@ -106,7 +106,7 @@ fn size(cluster: &Cluster) -> String {
 
 /// Returns the first line of a script:
 /// `Simulating 3 nodes in memory (3 replicas, quorum 2, seed 1).`
-fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
+fn opening(cluster: &Cluster, report: &OpenReport, directory: Option<&Path>) -> String {
     let ClusterConfig { replicas: replica_count, seed, levels: Levels { read, write }, .. } =
         *cluster.config();
     let need = |level: Level| level.need(replicas(cluster));
@@ -124,7 +124,7 @@ fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> 
 
     let place = match directory.map(escape::path) {
         None => " in memory".to_owned(),
-        Some(path) if opened.is_new => format!(" in {path}"),
+        Some(path) if report.is_new => format!(" in {path}"),
         Some(path) => format!(", restored with {} from {path}", keys(cluster)),
     };
     format!("Simulating {}{place} ({}).", size(cluster), details.join(", "))
@@ -133,16 +133,16 @@ fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> 
 /// Returns the first lines of the prompt.
 fn banner(
     cluster: &Cluster,
-    nodes: &[String],
-    opened: &OpenReport,
+    names: &[String],
+    report: &OpenReport,
     directory: Option<&Path>,
 ) -> Vec<String> {
     let ClusterConfig { seed, levels: Levels { read, write }, .. } = cluster.config();
     let replicas = replicas(cluster);
-    let names = if nodes.is_empty() {
+    let listed_names = if names.is_empty() {
         String::new()
     } else {
-        format!(": {}", first_names(nodes, MAX_NAMED_NODES))
+        format!(": {}", first_names(names, MAX_NAMED_NODES))
     };
 
     let read = read.need(replicas);
@@ -154,7 +154,7 @@ fn banner(
     };
 
     let mut lines = vec![
-        format!("A simulated key-value cluster of {}{names}.", size(cluster)),
+        format!("A simulated key-value cluster of {}{listed_names}.", size(cluster)),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
         format!(
             "Time is simulated, and passes only while a command runs. The random seed is {seed}."
@@ -162,7 +162,7 @@ fn banner(
     ];
     match directory.map(escape::path) {
         None => lines.push("Data is kept in memory, and is gone when you exit.".to_owned()),
-        Some(path) if opened.is_new => lines.push(format!("Data is kept in {path}.")),
+        Some(path) if report.is_new => lines.push(format!("Data is kept in {path}.")),
         Some(path) => lines.extend([
             format!("This cluster and its {} were restored from {path}.", keys(cluster)),
             format!("To start fresh, {START_FRESH}."),
@@ -187,8 +187,8 @@ fn keys(cluster: &Cluster) -> String {
 }
 
 /// Returns the first steps for a new user, on a cluster with these nodes.
-fn suggestions(nodes: &[String]) -> String {
-    let first = if nodes.is_empty() { "addnode node1" } else { "put apple red" };
+fn suggestions(names: &[String]) -> String {
+    let first = if names.is_empty() { "addnode node1" } else { "put apple red" };
     format!(
         "Try `{first}`. Type `help` for the commands, `demo` for a tour, or `lesson`.\n\
          To watch a cluster in your browser, run `kvsim ui` in your shell."

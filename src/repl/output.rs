@@ -103,6 +103,8 @@ impl Printer {
     /// Prints a response. Flushes unless buffering, because another program may be waiting for it.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
+
+        // The response stream of `dump -` has only the data, so the summary becomes a note.
         if let Some(lines) = response.dumped_lines() {
             if self.answer_style.terminal {
                 self.write_answer(escape_fields(lines).as_bytes())?;
@@ -152,6 +154,8 @@ impl Printer {
         }
 
         self.flush()?;
+
+        // A terminal is slow, so it gets long output in parts, with a check for Ctrl-C after each.
         while self.answer_style.terminal
             && let Some(line_end) = bytes.iter().skip(PART_BYTES).position(|byte| *byte == b'\n')
         {
@@ -222,23 +226,25 @@ impl Printer {
     /// Draws a progress bar on standard error, if that is a terminal. In JSON, a `load` writes an
     /// object there.
     pub(super) fn bar(&mut self, milestone: Milestone) {
-        let of = |done: String, all: String| format!("{done} of {all}");
         let (done, total, text) = match milestone {
             Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
-                let progress = format!(
-                    "{}\n",
-                    serde_json::json!({ "command": "load", "done": false, "lines": records })
-                );
+                let object =
+                    serde_json::json!({ "command": "load", "done": false, "lines": records });
                 // A closed stream for notes does not end the session.
-                let _ = self.notes.write_all(progress.as_bytes());
+                let _ = self.notes.write_all(format!("{object}\n").as_bytes());
                 return;
             }
-            Milestone::Loaded { read, size: all, .. } => (read, all, of(bytes(read), bytes(all))),
-            Milestone::Filled(done, all)
-            | Milestone::Dumped(done, all)
-            | Milestone::Checked(done, all) => (done, all, of(grouped(done), grouped(all))),
-            Milestone::Advanced(played, all) => {
-                (played.as_micros(), all.as_micros(), of(seconds(played), seconds(all)))
+            Milestone::Loaded { read, size, .. } => {
+                (read, size, format!("{} of {}", bytes(read), bytes(size)))
+            }
+            Milestone::Filled(done, total)
+            | Milestone::Dumped(done, total)
+            | Milestone::Checked(done, total) => {
+                (done, total, format!("{} of {}", grouped(done), grouped(total)))
+            }
+            Milestone::Advanced(elapsed, total) => {
+                let text = format!("{} of {}", seconds(elapsed), seconds(total));
+                (elapsed.as_micros(), total.as_micros(), text)
             }
             Milestone::Percent(percent) => (percent.into(), 100, format!("{percent}%")),
         };

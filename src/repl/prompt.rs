@@ -76,10 +76,11 @@ impl Prompt {
     /// Returns the next line to run, or `None` at the end of the input.
     fn read(&mut self, repl: &mut Repl) -> Result<Option<String>, ReadlineError> {
         loop {
-            let waiting = MonotonicClock::start();
+            let stopwatch = MonotonicClock::start();
             match self.editor.read_command(&prompt(repl), repl.names()) {
                 Ok(line) => {
-                    if io::stdin().is_terminal() && self.paste.is_output(&line, waiting.elapsed()) {
+                    if io::stdin().is_terminal() && self.paste.is_output(&line, stopwatch.elapsed())
+                    {
                         continue;
                     }
 
@@ -111,9 +112,9 @@ impl Prompt {
 /// marks a spoiled one.
 fn prompt(repl: &mut Repl) -> String {
     let prompt = if repl.lesson.is_some() { "lesson> " } else { PROMPT };
-    let Some(open) = repl.current().transactions() else { return prompt.to_owned() };
-    let mark = if open.failed_step().is_some() { "!" } else { "" };
-    match open.current() {
+    let Some(transactions) = repl.current().transactions() else { return prompt.to_owned() };
+    let mark = if transactions.failed_step().is_some() { "!" } else { "" };
+    match transactions.current() {
         Some(name) => prompt.replace('>', &format!(" {name}{mark}>")),
         None => prompt.to_owned(),
     }
@@ -128,13 +129,17 @@ struct Paste {
 }
 
 impl Paste {
+    /// Takes the next line, which arrived after a wait of `waited`. Returns true if the line is
+    /// output in a transcript, and must not run.
     fn is_output(&mut self, line: &str, waited: Duration) -> bool {
         let has_prompt = typed_in(line) != line;
+        let is_command = has_prompt || line.starts_with("$ kvsim");
         // Multi-line input is a bracketed paste, which arrives complete.
-        let is_whole = line.contains('\n') && !self.is_open;
-        let begins = (has_prompt || line.starts_with("$ kvsim")) && !is_whole;
-        let continues = self.is_open && waited < PASTE_GAP;
-        self.is_open = begins || continues;
+        let is_bracketed = line.contains('\n') && !self.is_open;
+
+        let begins_transcript = is_command && !is_bracketed;
+        let continues_transcript = self.is_open && waited < PASTE_GAP;
+        self.is_open = begins_transcript || continues_transcript;
         self.is_open && !has_prompt
     }
 }

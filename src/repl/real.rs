@@ -5,6 +5,7 @@ use std::env;
 
 use kvsim_sim::api::ErrorCode;
 
+use super::engine::EngineRun;
 use super::lines::Script;
 use super::save::SaveTarget;
 use super::script::{self, Batch};
@@ -41,9 +42,7 @@ fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, 
 }
 
 /// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
-///
-/// With several engines, the script runs on each in turn, and a table of their verdicts follows. An
-/// engine that cannot be started is left out.
+/// Several engines are compared.
 pub(crate) fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
@@ -53,7 +52,16 @@ pub(crate) fn run_engines(
     if let [engine] = engines {
         return start(*engine, settings, options, options.printer())?.run(options);
     }
+    compare_engines(engines, settings, options)
+}
 
+/// Runs the script on each engine in turn, and prints a table of their verdicts. An engine that
+/// cannot be started is left out.
+fn compare_engines(
+    engines: &[Option<EngineKind>],
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
     // One handler serves all sessions, because a process can install only one.
     let interrupt = CtrlC::listen();
     let mut status = SessionStatus::Done;
@@ -64,14 +72,16 @@ pub(crate) fn run_engines(
         let mut output = options.printer();
         output.interrupt = interrupt.clone();
         output.heading(name)?;
+
         let mut repl = match start(*engine, settings, options, output) {
+            Ok(repl) => repl,
             Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
                 options.printer().failure(None, &error.into(), None);
                 status = SessionStatus::Failed;
                 continue;
             }
-            started => started?,
+            Err(error) => return Err(error),
         };
 
         // All engines run the same lines, and would save to the same file.
@@ -80,17 +90,17 @@ pub(crate) fn run_engines(
         repl.console.has_data_input = false;
 
         let mut batch = Batch::new(options.bail);
-        let ran = run_and_check(&mut repl, options, &mut batch);
+        let result = run_and_check(&mut repl, options, &mut batch);
         let version = match &repl.session {
             Session::Real { cluster, .. } => cluster.version.clone(),
             Session::Simulated(_) => env!("CARGO_PKG_VERSION").to_owned(),
         };
         if let Some(verdict) = batch.last_verdict.take() {
-            runs.push((name, version, verdict));
+            runs.push(EngineRun { engine: name, version, verdict });
         }
 
-        let ran = batch.finish(&mut repl, ran);
-        match repl.end(ran.map_err(ReplError::from))? {
+        let script_status = batch.finish(&mut repl, result).map_err(ReplError::from);
+        match repl.end(script_status)? {
             SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
             SessionStatus::Done | SessionStatus::Undecided => {}
             failed => status = failed,
@@ -101,14 +111,14 @@ pub(crate) fn run_engines(
     output.heading("all")?;
     output.answer("run", &engine::comparison(&runs, &left_out))?;
 
-    let verdicts: Vec<_> = runs.iter().map(|(.., verdict)| verdict.is_linearizable()).collect();
+    let verdicts: Vec<_> = runs.iter().map(|run| run.verdict.is_linearizable()).collect();
     if verdicts.contains(&Some(false)) {
         return Ok(SessionStatus::Failed);
     }
-    Ok(match status {
-        SessionStatus::Done if verdicts.contains(&None) => SessionStatus::Undecided,
-        status => status,
-    })
+    if status == SessionStatus::Done && verdicts.contains(&None) {
+        return Ok(SessionStatus::Undecided);
+    }
+    Ok(status)
 }
 
 /// Runs the script, and then checks its history.
@@ -158,14 +168,18 @@ fn session(
 
     let is_operator = cluster.is_operator();
     let (opening, notes, suggestions) = match cluster.own_nodes() {
-        Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
+        Some(nodes) if is_operator => {
+            (vec![nodes.opening()?], nodes.take_notes(), nodes.suggestions())
+        }
         _ => (
             engine::opening(&mut cluster),
             cluster.take_detour().into_iter().collect(),
             suggestions(&cluster),
         ),
     };
-    output.greet(&opening, &notes, options.is_interactive().then_some(suggestions));
+    let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
+    output.greet(&opening, &notes, suggestions);
+
     let session = Session::Real { cluster: Box::new(cluster), last_faulted: None };
     Ok(Repl::new(session, output, target, &SessionOptions { directory: None, ..options.clone() }))
 }

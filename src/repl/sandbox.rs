@@ -65,17 +65,28 @@ pub(crate) fn lesson(
         return save_chapters(select(chapters, index), path, options);
     }
 
-    let Some(answer) = answer else {
-        let in_memory =
-            SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
-        let mut repl = open::simulated(&in_memory, Printer::silent(), false)?;
-        repl.console.set_output(options.printer());
-        repl.open_lesson(chapters, index.unwrap_or(0))?;
-        return repl.run(options);
-    };
+    if let Some(answer) = answer {
+        return grade(select(chapters, index), name, answer, options);
+    }
 
+    // The user's own cluster, to which `leave` returns, is a new one in memory.
+    let in_memory =
+        SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
+    let mut repl = open::simulated(&in_memory, Printer::silent(), false)?;
+    repl.console.set_output(options.printer());
+    repl.open_lesson(chapters, index.unwrap_or(0))?;
+    repl.run(options)
+}
+
+/// Runs the script `answer` as a solution to the lesson `name`, and prints the verdict.
+fn grade(
+    chapters: Vec<Chapter>,
+    name: &str,
+    answer: &Path,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
-    let mut lesson = Lesson::open(select(chapters, index), 0, false, &mut console)?;
+    let mut lesson = Lesson::open(chapters, 0, false, &mut console)?;
     if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "`kvsim guide lessons` describes the format";

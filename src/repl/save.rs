@@ -103,12 +103,10 @@ impl SaveTarget {
         self.format == FileFormat::Script
     }
 
-    pub fn write_script(
-        &self,
-        SavedScript { text, caveats }: SavedScript,
-    ) -> Result<Response, CommandError> {
+    pub fn write_script(&self, script: SavedScript) -> Result<Response, CommandError> {
         let name = escape::word(self.path.as_os_str().as_encoded_bytes());
-        self.write_text(&text, &format!("Run `kvsim run {name}` to replay it."), caveats)
+        let hint = format!("Run `kvsim run {name}` to replay it.");
+        self.write_text(&script.text, &hint, script.caveats)
     }
 
     /// Saves the history recorded on `store`, or its verdict if the target is HTML.
@@ -152,10 +150,8 @@ impl SaveTarget {
     }
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.
-    pub fn write(
-        &self,
-        SessionExport { recordings, script, svg }: SessionExport,
-    ) -> Result<Response, CommandError> {
+    pub fn write(&self, export: SessionExport) -> Result<Response, CommandError> {
+        let SessionExport { recordings, script, svg } = export;
         match self.format {
             FileFormat::Edn | FileFormat::JsonLines => {
                 Err(not_written(&self.path, "this run has no history", "save it as .html"))
@@ -263,14 +259,15 @@ fn has_solutions(recording: &Recording) -> bool {
 /// Rejects a new file inside a data directory, because kvsim refuses to open a directory with
 /// unknown files.
 pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), CommandError> {
-    let own = data_dir.and_then(|own| own.canonicalize().ok());
-    let is_taken = |dir: &Path| Some(dir) == own.as_deref() || is_data_dir(dir);
-    if parent(&resolved(path)).canonicalize().is_ok_and(|parent| parent.ancestors().any(is_taken)) {
-        return Err(not_written(
-            path,
-            "this is inside the data directory",
-            "choose a path outside it",
-        ));
+    // If the directory cannot be resolved, the attempt to write there reports the problem.
+    let Ok(directory) = parent(&resolved(path)).canonicalize() else { return Ok(()) };
+    let session_dir = data_dir.and_then(|data_dir| data_dir.canonicalize().ok());
+
+    for ancestor in directory.ancestors() {
+        if Some(ancestor) == session_dir.as_deref() || is_data_dir(ancestor) {
+            let problem = "this is inside the data directory";
+            return Err(not_written(path, problem, "choose a path outside it"));
+        }
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use kvsim_sim::history::Verdict;
 
 use super::driver::Driver;
 use super::editor::LineEditor;
-use super::lines::{Script, ScriptLine, unreadable};
+use super::lines::{Script, unreadable};
 use super::session::Session;
 use super::{Flow, Printer, Repl, SessionStatus, engine, lessons, save};
 use crate::command::grammar::SessionCommand;
@@ -36,13 +36,14 @@ impl Batch {
         Batch { bail, ..Batch::default() }
     }
 
-    /// Waits for the clients of a real cluster, and returns the exit status for the outcome `ran`.
+    /// Waits for the clients of a real cluster, and returns the exit status for the script's
+    /// `result`.
     pub fn finish(
         mut self,
         repl: &mut Repl,
-        ran: Result<Flow, CommandError>,
+        result: Result<Flow, CommandError>,
     ) -> Result<SessionStatus, CommandError> {
-        match ran {
+        match result {
             // A broken pipe is not an error, but warn that later writes did not run.
             Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 if repl.session.keeps_data() {
@@ -145,6 +146,7 @@ fn run_lines(
     let Script { name, access, input, .. } = script;
     let has_data_dir =
         repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
+    // Only a trusted script may delete a data directory.
     let may_reset = !has_data_dir || matches!(access, FileAccess::Any);
     let mut comments = String::new();
     let mut chapters: u64 = 0;
@@ -157,17 +159,19 @@ fn run_lines(
             }
             Err(error) => return Err(unreadable(&name, &error, number - 1)),
         };
-        let ScriptLine { has_next, .. } = line;
+        let has_next = line.has_next;
         let text = line.bytes.as_slice();
+        // The next read may block, so nothing may stay in the buffer.
         if !has_next {
             repl.console.output.flush()?;
         }
 
         // Comments are collected up to the next command, because a paragraph or a question takes
         // several lines.
-        let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
-        if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
-            comments.extend([&String::from_utf8_lossy(text), "\n"]);
+        let is_comment_or_blank = matches!(text.trim_ascii_start(), [] | [b'#', ..]);
+        if is_comment_or_blank && comments.len() + text.len() < MAX_COMMENT_BYTES {
+            comments.push_str(&String::from_utf8_lossy(text));
+            comments.push('\n');
         } else if !comments.is_empty() {
             narrate(repl, &mem::take(&mut comments), &access);
         }

@@ -82,8 +82,8 @@ impl Session {
     pub fn lose_input(&mut self, step: LostStep) {
         if let Session::Simulated(simulation) = self {
             simulation.add_answered(step.text().to_owned().into(), Some(step), None);
-        } else if let Some(open) = self.transactions() {
-            step.spoil(open);
+        } else if let Some(transactions) = self.transactions() {
+            step.spoil(transactions);
         }
     }
 
@@ -93,8 +93,8 @@ impl Session {
             Session::Simulated(simulation) => simulation.take_reports(),
             Session::Real { cluster, .. } => {
                 let mut reports = Vec::new();
-                if let Some(own) = cluster.own_nodes() {
-                    reports.extend(own.take_notes().into_iter().map(Report::Note));
+                if let Some(nodes) = cluster.own_nodes() {
+                    reports.extend(nodes.take_notes().into_iter().map(Report::Note));
                 }
                 if let Some(clients) = cluster.take_clients() {
                     reports.push(engine::clients_ended(clients));
@@ -107,12 +107,12 @@ impl Session {
     /// Returns the confirmation prompt for a destructive command.
     pub fn question_before(&mut self, command: &Command) -> Result<Option<String>, Error> {
         let is_in_transaction = self.is_in_transaction();
-        Ok(match (command, self) {
+        let question = match command {
             // In a transaction the command is refused anyway.
-            (Command::Operator(OperatorCommand::ClearData { confirmed: false }), session)
+            Command::Operator(OperatorCommand::ClearData { confirmed: false })
                 if !is_in_transaction =>
             {
-                let keys = match session {
+                let keys = match self {
                     Session::Simulated(simulation) => simulation.cluster().inspect().count(),
                     Session::Real { cluster, .. } => {
                         cluster.check_not_guest()?;
@@ -121,10 +121,9 @@ impl Session {
                 };
                 Some(format!("Delete all data ({}) from every node?", counted(keys, "key")))
             }
-            (
-                Command::Session(SessionCommand::Reset { confirmed: false }),
-                Session::Simulated(simulation),
-            ) => {
+            Command::Session(SessionCommand::Reset { confirmed: false })
+                if let Some(simulation) = self.simulation() =>
+            {
                 let place = match simulation.data_dir() {
                     Some(path) => escape::path(path),
                     None => "memory".to_owned(),
@@ -133,11 +132,14 @@ impl Session {
                     "Delete all data in {place} and start a new cluster? This cannot be undone."
                 ))
             }
-            (Command::Time(TimeCommand::GoTo { time }), Session::Simulated(simulation)) => {
+            Command::Time(TimeCommand::GoTo { time })
+                if let Some(simulation) = self.simulation() =>
+            {
                 simulation.question_before_goto(*time)
             }
             _ => None,
-        })
+        };
+        Ok(question)
     }
 
     /// Returns false for live nodes, where nothing is recorded.
@@ -187,7 +189,8 @@ impl Session {
         }
     }
 
-    pub fn nodes(&self) -> Vec<String> {
+    /// Returns the names of the nodes.
+    pub fn node_names(&self) -> Vec<String> {
         match self {
             Session::Simulated(simulation) => simulation.cluster().members(),
             Session::Real { cluster, .. } => {
@@ -203,23 +206,23 @@ impl Session {
         }
     }
 
-    pub fn is_in_transaction(&mut self) -> bool {
-        self.transactions().is_some_and(|open| open.current().is_some())
+    fn is_in_transaction(&mut self) -> bool {
+        self.transactions().is_some_and(|transactions| transactions.current().is_some())
     }
 
     /// Returns a note on each transaction that would be left unfinished if the session ended now.
     pub fn unfinished_transactions(&mut self) -> Vec<String> {
         let keeps_data = self.keeps_data();
-        let Some(open) = self.transactions() else { return Vec::new() };
+        let Some(transactions) = self.transactions() else { return Vec::new() };
 
         let mut notes = Vec::new();
-        for name in open.names() {
+        for name in transactions.names() {
             notes.push(format!("{name} was not committed, so its writes are dropped"));
         }
 
         // An unknown outcome matters only if a later session can see the data.
         if keeps_data {
-            for name in open.indeterminate_names() {
+            for name in transactions.indeterminate_names() {
                 notes.push(format!(
                     "{name} may or may not have committed, and another session cannot retry it; \
                      in the next session, `advance` past its timeout and read its keys in a \
@@ -243,11 +246,17 @@ impl Session {
     /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the
     /// node.
     fn check_not_ambiguous(&self, command: &Command, text: &str) -> Result<(), UsageError> {
-        if let Command::Data(DataCommand::Delete { key, .. } | DataCommand::Change { key, .. }) =
+        let Command::Data(DataCommand::Delete { key, .. } | DataCommand::Change { key, .. }) =
             command
-            && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
-            && let Some(name) = self.nodes().into_iter().find(|node| node.as_bytes() == key)
-        {
+        else {
+            return Ok(());
+        };
+        let first_word = text.split(' ').next().unwrap_or_default();
+        if !first_word.eq_ignore_ascii_case("remove") {
+            return Ok(());
+        }
+
+        if let Some(name) = self.node_names().into_iter().find(|name| name.as_bytes() == key) {
             let is_guest = matches!(self, Session::Real { cluster, .. } if cluster.is_guest());
             return Err(UsageError::NodeOrKey { name, is_guest });
         }

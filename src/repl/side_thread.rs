@@ -5,13 +5,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// A background thread that is stopped and joined on drop.
+/// A background thread that is stopped and joined on drop. Nothing is sent on the channel: closing
+/// it is the signal to stop.
 pub struct SideThread(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl SideThread {
-    pub fn start(work: impl FnOnce(ThreadOwner) + Send + 'static) -> io::Result<SideThread> {
+    pub fn start(work: impl FnOnce(StopSignal) + Send + 'static) -> io::Result<SideThread> {
         let (sender, receiver) = channel();
-        let thread = thread::Builder::new().spawn(|| work(ThreadOwner(receiver)))?;
+        let thread = thread::Builder::new().spawn(|| work(StopSignal(receiver)))?;
         Ok(SideThread(Some((sender, thread))))
     }
 }
@@ -28,12 +29,12 @@ impl Drop for SideThread {
 }
 
 /// Lets a [`SideThread`] detect that its owner dropped it.
-pub struct ThreadOwner(Receiver<()>);
+pub struct StopSignal(Receiver<()>);
 
-impl ThreadOwner {
-    /// Waits for `time`, or until the owner drops the thread. Returns true if the thread should
-    /// continue.
-    pub fn outlasts(&self, time: Duration) -> bool {
+impl StopSignal {
+    /// Waits for `time`, or until the owner drops the thread. Returns false if the thread
+    /// should stop.
+    pub fn sleep(&self, time: Duration) -> bool {
         self.0.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 }

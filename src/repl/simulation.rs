@@ -23,6 +23,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kvsim_core::ring::Member;
+use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
@@ -51,15 +52,15 @@ pub struct Simulation {
     player: Player,
     journal: Journal,
     /// The configuration before the first entry.
-    start: ClusterConfig,
+    initial_config: ClusterConfig,
     /// The members at that time, if they were recovered from a data directory.
-    recovered: Vec<Member>,
+    recovered_members: Vec<Member>,
     /// The configuration that the flags give a new cluster.
-    fresh: ClusterConfig,
+    fresh_config: ClusterConfig,
     directory: Option<DataDir>,
     interrupt: CtrlC,
     /// The `advance` that grows while the page lets time run.
-    running: Option<Entry>,
+    running_advance: Option<Entry>,
     /// The title of the recording.
     pub title: String,
 }
@@ -73,13 +74,13 @@ impl Simulation {
         records: bool,
         interrupt: CtrlC,
     ) -> Result<(Simulation, OpenReport), Error> {
-        let fresh = ClusterConfig {
+        let fresh_config = ClusterConfig {
             nodes: options.nodes.unwrap_or(options.config.zones.closest_size(DEFAULT_NODES)),
             ..options.config.clone()
         };
 
         // A data directory remembers the settings of earlier sessions.
-        let mut config = fresh.clone();
+        let mut config = fresh_config.clone();
         let mut backing = Backing::Memory;
         let mut warning = None;
         if let Some(directory) = &directory {
@@ -92,11 +93,11 @@ impl Simulation {
         opened.notes.extend(warning);
 
         // A replay must begin with the cluster as it opened, which may differ from the flags.
-        let start = ClusterConfig {
+        let initial_config = ClusterConfig {
             nodes: player.cluster.members().len(),
             ..player.cluster.config().clone()
         };
-        let recovered = match &directory {
+        let recovered_members = match &directory {
             Some(directory) if !directory.is_new() => {
                 player.cluster.world_view().ring_members().to_vec()
             }
@@ -106,12 +107,12 @@ impl Simulation {
         let simulation = Simulation {
             player,
             journal: Journal::default(),
-            start,
-            recovered,
-            fresh,
+            initial_config,
+            recovered_members,
+            fresh_config,
             directory,
             interrupt,
-            running: None,
+            running_advance: None,
             title: String::new(),
         };
         Ok((simulation, opened))
@@ -152,7 +153,7 @@ impl Simulation {
 
         // Commands that replace the cluster are handled here. All others go to `apply`.
         let now = self.cluster().now();
-        let transaction = self.cluster().transactions().current().map(str::to_owned);
+        let old_transaction = self.cluster().transactions().current().map(str::to_owned);
         let mut result = match parsed.command {
             Command::Session(SessionCommand::Back { count }) => self.back(count, progress),
             Command::Session(SessionCommand::Redo { count }) => self.redo(count, progress),
@@ -179,7 +180,7 @@ impl Simulation {
         };
 
         if let Ok(Response::Travelled { notes, .. }) = &mut result
-            && let Some(name) = transaction
+            && let Some(name) = old_transaction
             && self.cluster().transactions().current() != Some(&name)
         {
             notes.push(format!("you are no longer in {name}"));
@@ -190,7 +191,7 @@ impl Simulation {
             Ok(Response::Replayed { .. }) => Action::SetVnodes(self.player.ring().vnodes),
             _ => Action::Nothing,
         };
-        self.add(Entry { answer: self.kept(&result), ..Entry::new(typed, action) });
+        self.add(Entry { answer: self.capture(&result), ..Entry::new(typed, action) });
         result
     }
 
@@ -204,6 +205,7 @@ impl Simulation {
         let opens_file = parsed.opens_file();
         let ParsedCommand { command, effect, .. } = parsed;
 
+        // Run the command, and keep a copy of the input that it reads.
         let mut entry = Entry::new(typed, Action::Nothing);
         let hash = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
@@ -214,30 +216,21 @@ impl Simulation {
         let has_played = self.cluster().inspect().event_hash() != hash
             || entry.outcome.ended != entry.outcome.began;
 
-        // Do not replay a command that never started, because its file error or Ctrl-C may not
-        // recur.
-        let never_started = match &result {
-            Ok(_) => false,
-            Err(_) if has_played => false,
-            Err(CommandError::Stopped { .. }) => entry.stop.is_none() || effect == Effect::Looks,
-            Err(error) => {
-                opens_file
-                    && matches!(
-                        error.code(),
-                        Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed)
-                    )
-            }
-        };
-        if never_started && let Err(error) = &result {
+        // Choose the action that replays the command. One that never started is not replayed,
+        // because its file error or Ctrl-C may not recur.
+        if let Err(error) = &result
+            && !has_played
+            && never_started(error, &entry, effect, opens_file)
+        {
             entry.action = match LostStep::from_command(&command, entry.text(), error) {
                 Some(step) => Action::Spoil(step),
                 None => Action::Nothing,
             };
-            entry.answer = self.kept(&result);
+            entry.answer = self.capture(&result);
         } else if let Command::Bulk(BulkCommand::Dump { options, .. }) = command {
             // A replay repeats the reads of a `dump`, but must not write its file again.
             entry.action = Action::ReadAll(options);
-            entry.answer = self.kept(&result);
+            entry.answer = self.capture(&result);
         } else {
             entry.action = Action::Execute(command, effect);
             entry.input = input;
@@ -258,7 +251,7 @@ impl Simulation {
         let Err(error) = result else { return };
 
         let was_restored = |name: &str| {
-            self.recovered.iter().any(|member| member.label.eq_ignore_ascii_case(name))
+            self.recovered_members.iter().any(|member| member.label.eq_ignore_ascii_case(name))
         };
         let is_surprising = match error.cluster_error() {
             Some(Error::NodeExists { label }) => was_restored(label),
@@ -280,7 +273,7 @@ impl Simulation {
         step: Option<LostStep>,
         result: Option<&CommandResult>,
     ) {
-        let answer = result.and_then(|result| self.kept(result));
+        let answer = result.and_then(|result| self.capture(result));
         let action = match step {
             Some(step) => Action::Spoil(step),
             None => Action::Nothing,
@@ -302,7 +295,7 @@ impl Simulation {
 
     /// Advances virtual time. All calls up to the next command count as one `advance`.
     pub fn run_time(&mut self, duration: Duration) {
-        let mut entry = match self.running.take() {
+        let mut entry = match self.running_advance.take() {
             Some(entry) => entry,
             None => self.begin_advance(),
         };
@@ -315,7 +308,7 @@ impl Simulation {
         entry.action =
             Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
         cluster.records().amend_narration(narration::command(entry.text()));
-        self.running = Some(entry);
+        self.running_advance = Some(entry);
 
         let ended = self.player.take_ended();
         if !ended.is_empty() {
@@ -336,7 +329,7 @@ impl Simulation {
 
     /// Ends the `advance` of [`Simulation::run_time`], if there is one.
     pub fn stop_time(&mut self) {
-        let Some(mut entry) = self.running.take() else { return };
+        let Some(mut entry) = self.running_advance.take() else { return };
         // This final step makes the event hash match a replay's single `advance`.
         self.player.cluster.advance(Duration::ZERO);
         self.player.end(&mut entry, None);
@@ -393,7 +386,7 @@ impl Simulation {
     /// sync.
     pub fn poll_sync_timer(&mut self) -> Result<(), Error> {
         let Some(DataDir { disk, .. }) = &self.directory else { return Ok(()) };
-        disk.turn_timer(self.cluster().config().sync != SyncPolicy::Never);
+        disk.set_timer(self.cluster().config().sync != SyncPolicy::Never);
         // The file's next sync returns the error, and stops its node.
         if disk.take_timer_failure() { self.sync() } else { Ok(()) }
     }
@@ -422,9 +415,10 @@ impl Simulation {
         let Some(directory) = self.directory else { return Ok(None) };
         directory.check_usable()?;
         let nodes = self.player.cluster.members().len();
-        let logs = self.player.cluster.close()?;
-        let rest = if logs < nodes {
-            format!(", but {} could not be synced (down or stopped)", plural(nodes - logs, "log"))
+        let synced_logs = self.player.cluster.close()?;
+        let rest = if synced_logs < nodes {
+            let logs = plural(nodes - synced_logs, "log");
+            format!(", but {logs} could not be synced (down or stopped)")
         } else {
             String::new()
         };
@@ -433,31 +427,26 @@ impl Simulation {
 
     /// Starts again with a new cluster and an empty journal.
     fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
-        let records = self.cluster().inspect().is_recording();
+        if self.directory.is_some() && !confirmed {
+            return Err(UsageError::NotConfirmed { command: "reset" }.into());
+        }
+
+        // A new cluster is the replay of no entries.
+        let config = self.fresh_config.clone();
         let options = self.player.cluster.world_view().test_options;
-        let mut build = |backing| {
-            replay(
-                self.fresh.clone(),
-                options,
-                backing,
-                records,
-                &mut [],
-                &self.interrupt,
-                progress,
-            )
-        };
-        let built = match &mut self.directory {
-            Some(_) if !confirmed => {
-                return Err(UsageError::NotConfirmed { command: "reset" }.into());
-            }
+        let records = self.cluster().inspect().is_recording();
+        let interrupt = &self.interrupt;
+        let build =
+            |backing| replay(config, options, backing, records, &mut [], interrupt, progress);
+        let result = match &mut self.directory {
             Some(directory) => directory.reset(&self.player.cluster.members(), build),
             None => build(Backing::Memory),
         };
-        self.player = built.map_err(|error| error.trying_to("reset"))?;
+        self.player = result.map_err(|error| error.trying_to("reset"))?;
 
         self.journal = Journal::default();
-        self.start = self.fresh.clone();
-        self.recovered.clear();
+        self.initial_config = self.fresh_config.clone();
+        self.recovered_members.clear();
         Ok(Response::Reset { nodes: self.cluster().members() })
     }
 
@@ -482,16 +471,7 @@ impl Simulation {
                 directory.rebuild(&self.player.cluster.members(), interrupt, |backing| {
                     let player =
                         replay(config, options, backing, records, &mut past, interrupt, progress)?;
-
-                    // A replay changes the settings of the cluster, but does not store them.
-                    for entry in &past {
-                        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) =
-                            entry.action
-                        {
-                            stored_settings::store(&*disk, setting)
-                                .map_err(data_dir::disk_failed)?;
-                        }
-                    }
+                    store_settings(&*disk, &past)?;
                     Ok(player)
                 })?
             }
@@ -531,7 +511,7 @@ impl Simulation {
     }
 
     /// Captures a result that replay will not reproduce.
-    fn kept(&self, result: &CommandResult) -> Option<Rc<Narration>> {
+    fn capture(&self, result: &CommandResult) -> Option<Rc<Narration>> {
         Some(Rc::new(Narration::from_result(result, self.cluster())))
     }
 
@@ -542,6 +522,7 @@ impl Simulation {
         self.push(entry);
     }
 
+    /// Adds an entry that has been played to the journal.
     fn push(&mut self, entry: Entry) {
         if entry.outcome.impact == Impact::Change {
             self.discard_undone();
@@ -568,6 +549,26 @@ impl Simulation {
     fn note(&mut self, text: String) {
         self.player.reports.push(Report::Note(text));
     }
+}
+
+/// Returns true if Ctrl-C or a problem with its file kept the command of `entry` from starting.
+/// The caller has checked that no event ran and no time passed.
+fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file: bool) -> bool {
+    if let CommandError::Stopped { .. } = error {
+        return entry.stop.is_none() || effect == Effect::Looks;
+    }
+    opens_file
+        && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))
+}
+
+/// Stores the settings that the `entries` change. A replay applies them only to the cluster.
+fn store_settings(disk: &dyn Disk, entries: &[Entry]) -> Result<(), ReplayError> {
+    for entry in entries {
+        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) = entry.action {
+            stored_settings::store(disk, setting).map_err(data_dir::disk_failed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Converts the error of a replay for `save`, and suggests the way to save that needs no replay.

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use super::side_thread::{SideThread, ThreadOwner};
+use super::side_thread::{SideThread, StopSignal};
 use crate::command::progress_bar;
 
 /// A line on standard error with a task's name and elapsed seconds. It is cleared on drop.
@@ -14,26 +14,29 @@ pub struct Spinner {
 impl Spinner {
     /// Shows a spinner after a second, if standard error is a terminal.
     pub fn start(work: &'static str) -> Spinner {
-        let spin = move |command: ThreadOwner| {
-            if !command.outlasts(SPINNER_DELAY) {
-                return;
-            }
-            let spinner = progress_bar::new(0, "{spinner} {msg}");
-            loop {
-                spinner.set_message(format!(
-                    "{work}: {} s",
-                    (SPINNER_DELAY + spinner.elapsed()).as_secs()
-                ));
-                spinner.tick();
-                if !command.outlasts(TICK) {
-                    return spinner.finish_and_clear();
-                }
-            }
-        };
+        if !io::stderr().is_terminal() {
+            return Spinner { _thread: None };
+        }
         // If no thread can be started, the command runs without a spinner.
-        let thread = if io::stderr().is_terminal() { SideThread::start(spin).ok() } else { None };
-        Spinner { _thread: thread }
+        Spinner { _thread: SideThread::start(move |stop| spin(work, &stop)).ok() }
     }
+}
+
+fn spin(work: &str, stop: &StopSignal) {
+    if !stop.sleep(SPINNER_DELAY) {
+        return;
+    }
+
+    let spinner = progress_bar::new(0, "{spinner} {msg}");
+    loop {
+        let seconds = (SPINNER_DELAY + spinner.elapsed()).as_secs();
+        spinner.set_message(format!("{work}: {seconds} s"));
+        spinner.tick();
+        if !stop.sleep(TICK) {
+            break;
+        }
+    }
+    spinner.finish_and_clear();
 }
 
 const SPINNER_DELAY: Duration = Duration::from_secs(1);

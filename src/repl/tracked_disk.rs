@@ -26,8 +26,10 @@ pub struct TrackedDisk {
     /// The files that have been opened. The lock is held while they are synced, so that none is
     /// renamed or removed.
     files: Mutex<BTreeMap<String, Arc<FileState>>>,
-    is_on: AtomicBool,
-    has_failed: AtomicBool,
+    /// True if the timer fsyncs dirty files.
+    is_timer_on: AtomicBool,
+    /// True if a background fsync has failed, and the session has not noticed yet.
+    has_timer_failed: AtomicBool,
     shared: Arc<DiskState>,
 }
 
@@ -35,6 +37,7 @@ pub struct TrackedDisk {
 #[derive(Debug)]
 struct DiskState {
     snapshot: Mutex<Snapshot>,
+    /// True during [`TrackedDisk::without_syncs`].
     skips_syncs: AtomicBool,
     /// The first error of a write or a sync.
     error: Mutex<Option<String>>,
@@ -46,7 +49,7 @@ pub struct ClosedFiles(Vec<(String, Arc<TrackedFile>)>);
 /// The state that all handles of a file share.
 #[derive(Debug, Default)]
 struct FileState {
-    is_unsynced: AtomicBool,
+    is_dirty: AtomicBool,
     /// A background fsync error, kept until the next fsync reports it. The lock is held during
     /// every fsync, because the OS may report an error to only one of two concurrent calls.
     failure: Mutex<Option<io::Error>>,
@@ -63,8 +66,8 @@ impl TrackedDisk {
         TrackedDisk {
             inner,
             files: Mutex::default(),
-            is_on: AtomicBool::new(false),
-            has_failed: AtomicBool::new(false),
+            is_timer_on: AtomicBool::new(false),
+            has_timer_failed: AtomicBool::new(false),
             shared: Arc::new(shared),
         }
     }
@@ -77,20 +80,20 @@ impl TrackedDisk {
     /// Starts the thread that fsyncs dirty files. The timer is off at first.
     pub fn start_timer(self: &Arc<Self>) -> io::Result<SideThread> {
         let disk = Arc::clone(self);
-        SideThread::start(move |session| {
-            while session.outlasts(PERIOD) {
-                disk.sync_written();
+        SideThread::start(move |stop| {
+            while stop.sleep(PERIOD) {
+                disk.sync_dirty_files();
             }
         })
     }
 
-    pub fn turn_timer(&self, is_on: bool) {
-        self.is_on.store(is_on, Ordering::Release);
+    pub fn set_timer(&self, is_on: bool) {
+        self.is_timer_on.store(is_on, Ordering::Release);
     }
 
     /// Returns true if a background fsync has failed since the last call.
     pub fn take_timer_failure(&self) -> bool {
-        self.has_failed.swap(false, Ordering::AcqRel)
+        self.has_timer_failed.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the first write or fsync error. A replay would diverge from that point.
@@ -105,7 +108,7 @@ impl TrackedDisk {
     /// Runs `work` with fsync disabled. The caller must fsync or discard what it writes.
     pub fn without_syncs<T>(&self, work: impl FnOnce() -> T) -> T {
         // Fsync earlier writes now, because the timer pauses during `work`.
-        self.sync_written();
+        self.sync_dirty_files();
         self.shared.skips_syncs.store(true, Ordering::Release);
         let result = work();
         self.shared.skips_syncs.store(false, Ordering::Release);
@@ -132,24 +135,26 @@ impl TrackedDisk {
         Ok(())
     }
 
-    fn sync_written(&self) {
-        if !self.is_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
+    /// Runs one round of the timer. An error is kept for the file's next fsync.
+    fn sync_dirty_files(&self) {
+        if !self.is_timer_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
             return;
         }
         for (name, state) in lock(&self.files).iter() {
-            if !state.is_unsynced.load(Ordering::Acquire) {
+            if !state.is_dirty.load(Ordering::Acquire) {
                 continue;
             }
             let mut failure = lock(&state.failure);
             // Clear the flag first, because the fsync may miss concurrent writes.
-            state.is_unsynced.store(false, Ordering::Release);
+            state.is_dirty.store(false, Ordering::Release);
             if let Err(error) = self.inner.open(name).and_then(|file| file.sync()) {
                 *failure = Some(error);
-                self.has_failed.store(true, Ordering::Release);
+                self.has_timer_failed.store(true, Ordering::Release);
             }
         }
     }
 
+    /// Wraps a handle of the file `name`, and registers it so that it can be closed.
     fn track(&self, name: &str, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let state = Arc::clone(lock(&self.files).entry(name.to_owned()).or_default());
         let file = Arc::new(TrackedFile {
@@ -171,7 +176,7 @@ impl DiskState {
     }
 
     /// Records the first error, ignoring `AlreadyExists`.
-    fn watch<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn record_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| {
             if error.kind() != io::ErrorKind::AlreadyExists {
                 lock(&self.error).get_or_insert_with(|| error.to_string());
@@ -184,7 +189,7 @@ impl Disk for TrackedDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         // If another program has removed the original, the new file must not be mistaken for it.
         self.snapshot().preserve(name);
-        Ok(self.track(name, self.shared.watch(self.inner.create(name))?))
+        Ok(self.track(name, self.shared.record_error(self.inner.create(name))?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -196,18 +201,22 @@ impl Disk for TrackedDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.shared.watch(self.inner.create_dir(dir))
+        self.shared.record_error(self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.snapshot().preserve(from);
         self.snapshot().preserve(to);
         let mut files = lock(&self.files);
-        self.shared.watch(self.inner.rename(from, to))?;
+        self.shared.record_error(self.inner.rename(from, to))?;
+
+        // The state of each renamed file moves to its new name.
         files.remove(to);
         let moved: Vec<_> =
             files.extract_if(.., |name, _| name == from || is_inside(name, from)).collect();
-        files.extend(moved.into_iter().map(|(name, state)| (name.replacen(from, to, 1), state)));
+        for (name, state) in moved {
+            files.insert(name.replacen(from, to, 1), state);
+        }
         Ok(())
     }
 
@@ -228,7 +237,11 @@ impl Disk for TrackedDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        if self.shared.skips_syncs() { Ok(()) } else { self.shared.watch(self.inner.sync_dir(dir)) }
+        if self.shared.skips_syncs() {
+            Ok(())
+        } else {
+            self.shared.record_error(self.inner.sync_dir(dir))
+        }
     }
 }
 
@@ -249,9 +262,9 @@ impl TrackedFile {
 
     /// Marks the file dirty after a write. Marking it before could race with an fsync that misses
     /// the write.
-    fn mark_after(&self, written: io::Result<()>) -> io::Result<()> {
-        self.state.is_unsynced.store(true, Ordering::Release);
-        self.disk.watch(written)
+    fn mark_dirty(&self, written: io::Result<()>) -> io::Result<()> {
+        self.state.is_dirty.store(true, Ordering::Release);
+        self.disk.record_error(written)
     }
 }
 
@@ -261,12 +274,12 @@ impl DiskFile for TrackedFile {
     }
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        self.mark_after(self.file()?.append(bytes))
+        self.mark_dirty(self.file()?.append(bytes))
     }
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // The snapshot needs no copy, because these are the bytes that the file already has.
-        self.mark_after(self.file()?.rewrite(offset, bytes))
+        self.mark_dirty(self.file()?.rewrite(offset, bytes))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
@@ -278,18 +291,18 @@ impl DiskFile for TrackedFile {
             return Ok(());
         }
         let mut failure = lock(&self.state.failure);
-        self.state.is_unsynced.store(false, Ordering::Release);
+        self.state.is_dirty.store(false, Ordering::Release);
         // A failed background fsync is reported now, because a later success proves nothing.
         let synced = match failure.take() {
             Some(error) => Err(error),
             None => self.file().and_then(|file| file.sync()),
         };
-        self.disk.watch(synced)
+        self.disk.record_error(synced)
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
         lock(&self.disk.snapshot).preserve_beyond(&self.name, size);
-        self.mark_after(self.file()?.truncate(size))
+        self.mark_dirty(self.file()?.truncate(size))
     }
 }
 

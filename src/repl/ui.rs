@@ -1,4 +1,8 @@
 //! `kvsim ui`: the driver that takes its input from the browser page.
+//!
+//! The [`UiServer`] runs on other threads, and queues the page's inputs. This thread owns the
+//! session: it handles one input at a time, lets virtual time pass between inputs, and publishes
+//! the new state after each change.
 
 use std::io;
 use std::path::Path;
@@ -11,7 +15,7 @@ use kvsim_core::types::{Duration, Time};
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
 use super::input::LostStep;
-use super::lessons::{self, Lesson, read_chapters};
+use super::lessons::{self, read_chapters};
 use super::progress::NoProgress;
 use super::script::{self, Batch};
 use super::{
@@ -44,49 +48,33 @@ pub(crate) fn run_ui(
     repl.end(served.map(|()| SessionStatus::Done))
 }
 
+/// Starts the server, runs the opening `input`, and then serves the page until Ctrl-C.
 fn serve(
     repl: &mut Repl,
     input: &LineSource,
     port: u16,
     opens_browser: bool,
 ) -> Result<(), ReplError> {
-    // The script's answers go to standard error: standard output has only the address.
+    // The script's responses go to standard error: standard output has only the address.
     let script_output =
         Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = repl.console.set_output(script_output);
-
-    let names = Arc::new(Mutex::new(KnownNames::default()));
-    let known = Arc::clone(&names);
-    let complete = move |text: &str| {
-        let word = complete::word_at_end(text);
-        let candidates = word.candidates(&known.lock().unwrap_or_else(PoisonError::into_inner));
-        Completion { word: text[word.start..].to_owned(), candidates, hint: word.hint() }
-    };
-    let lessons: Vec<ListedLesson> = lessons::lessons()
-        .into_iter()
-        .map(|lesson| ListedLesson { title: lesson.title, group: lesson.group })
-        .collect();
-    let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
-    let server = UiServer::start(port, html, repl.console.interrupt.flag(), Box::new(complete));
-    let server = server.map_err(|error| ReplError::Port(port, error))?;
-
+    let page = LivePage::start(repl, port).map_err(|error| ReplError::Port(port, error))?;
     if let LineSource::File(path) = input {
         run_file(repl, path)?;
     }
-    // From here on the page shows the answers, which it takes from the recording.
+
+    // From here on the page shows the responses, which it takes from the recording.
     repl.console.set_output(Printer::silent());
     let mut panel = Panel::default();
     if let LineSource::Text(line) = input {
         repl.run_typed(line.as_bytes(), &mut panel)?;
     }
+    page.publish(repl, &panel);
 
-    let publish = |repl: &mut Repl, panel: &Panel| {
-        *names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
-        server.publish(live_state(repl, panel));
-    };
-    publish(repl, &panel);
-    writeln!(terminal.answers, "{}", server.url())?;
-    let is_open = opens_browser && open::that_detached(server.url()).is_ok();
+    // The page has a state to show now, so the user can open it.
+    writeln!(terminal.answers, "{}", page.server.url())?;
+    let is_open = opens_browser && open::that_detached(page.server.url()).is_ok();
     let hint = if is_open {
         "This address is opening in your browser"
     } else {
@@ -94,39 +82,78 @@ fn serve(
     };
     terminal.notice(&format!("{hint}. Press Ctrl-C to stop."));
 
-    // Handle the page's inputs, and let virtual time pass at each tick between them.
-    let clock = MonotonicClock::start();
-    let mut next_tick = Time(0);
-    while !server.is_ending() {
-        let until_tick = next_tick.since(clock.now());
-        match server.inputs.recv_timeout(until_tick.into()) {
-            Ok(PageInput::Preview(ring, reply)) => {
-                let cluster = repl.current().simulation().map(|simulation| simulation.cluster());
-                // Sending fails if the page has gone.
-                let _ = reply.send(cluster.map(|it| {
-                    layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())
-                }));
-                continue;
-            }
-            Ok(input) => {
-                server.begin_input();
-                on_input(repl, input, &mut panel)?;
-            }
-            Err(RecvTimeoutError::Disconnected) => break,
-            Err(RecvTimeoutError::Timeout) => {
-                next_tick = clock.now() + TICK;
-                if panel.speed == 0.0 {
-                    continue;
+    Ok(page.handle_inputs(repl, &mut panel)?)
+}
+
+/// The server of the page, with the names that it completes.
+struct LivePage {
+    server: UiServer,
+    /// Shared with the server, which completes words without waiting for the session.
+    names: Arc<Mutex<KnownNames>>,
+}
+
+impl LivePage {
+    fn start(repl: &Repl, port: u16) -> io::Result<LivePage> {
+        let names = Arc::new(Mutex::new(KnownNames::default()));
+        let server_names = Arc::clone(&names);
+        let complete = move |text: &str| {
+            let word = complete::word_at_end(text);
+            let candidates =
+                word.candidates(&server_names.lock().unwrap_or_else(PoisonError::into_inner));
+            Completion { word: text[word.start..].to_owned(), candidates, hint: word.hint() }
+        };
+
+        let lessons: Vec<ListedLesson> = lessons::lessons()
+            .into_iter()
+            .map(|lesson| ListedLesson { title: lesson.title, group: lesson.group })
+            .collect();
+        let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
+
+        let interrupt = repl.console.interrupt.flag();
+        let server = UiServer::start(port, html, interrupt, Box::new(complete))?;
+        Ok(LivePage { server, names })
+    }
+
+    /// Gives the server the current state of the session.
+    fn publish(&self, repl: &mut Repl, panel: &Panel) {
+        *self.names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
+        self.server.publish(live_state(repl, panel));
+    }
+
+    /// Handles the page's inputs until the server ends. Virtual time passes at each tick between
+    /// them.
+    fn handle_inputs(&self, repl: &mut Repl, panel: &mut Panel) -> io::Result<()> {
+        let clock = MonotonicClock::start();
+        let mut next_tick = Time(0);
+        while !self.server.is_ending() {
+            let until_tick = next_tick.since(clock.now());
+            match self.server.inputs.recv_timeout(until_tick.into()) {
+                // A preview changes nothing, so there is nothing to publish.
+                Ok(PageInput::Preview(ring, reply)) => {
+                    let OtherRing { vnodes, replicas, key } = ring;
+                    let preview = repl.current().simulation().map(|simulation| {
+                        layers::preview(simulation.cluster(), vnodes, replicas, key.as_deref())
+                    });
+                    // Sending fails if the page has gone.
+                    let _ = reply.send(preview);
                 }
-                // Rounded up, or time would stand still at a very low speed.
-                let duration =
-                    Duration::from_micros((TICK.as_micros() as f64 * panel.speed).ceil() as u64);
-                run_time(repl, duration, &mut panel, || clock.now() < next_tick)?;
+                Ok(input) => {
+                    self.server.begin_input();
+                    on_input(repl, input, panel)?;
+                    self.publish(repl, panel);
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    next_tick = clock.now() + TICK;
+                    if panel.speed != 0.0 {
+                        run_tick(repl, panel, &clock, next_tick)?;
+                        self.publish(repl, panel);
+                    }
+                }
+                Err(RecvTimeoutError::Disconnected) => break,
             }
         }
-        publish(repl, &panel);
+        Ok(())
     }
-    Ok(())
 }
 
 /// Runs the file that the session starts with.
@@ -147,23 +174,35 @@ fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
 struct Panel {
     /// Virtual seconds per real second.
     speed: f64,
+    /// The message that the page shows about the last input.
     notice: Option<String>,
+}
+
+impl Panel {
+    fn show_error(&mut self, error: &CommandError) {
+        let diagnostic = error.diagnostic();
+        let mut text = diagnostic.summary().to_string();
+        if let Some(hint) = diagnostic.hint {
+            text = format!("{text}; {hint}");
+        }
+        self.notice = Some(text);
+    }
 }
 
 impl Driver for Panel {
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         let command = parsed.spec.name;
-        match parsed.command {
-            Command::Session(SessionCommand::Save { .. }) => Err(CommandError::OpensFile {
-                command,
-                instead: "press Save, or start with `kvsim ui --save FILE`",
-            }),
-            _ if parsed.opens_file() => {
-                Err(CommandError::OpensFile { command, instead: USE_TERMINAL })
-            }
-            _ if parsed.command.needs_terminal() => Err(not_here(command, "the browser")),
-            _ => Ok(()),
+        if let Command::Session(SessionCommand::Save { .. }) = parsed.command {
+            let instead = "press Save, or start with `kvsim ui --save FILE`";
+            return Err(CommandError::OpensFile { command, instead });
         }
+        if parsed.opens_file() {
+            return Err(CommandError::OpensFile { command, instead: USE_TERMINAL });
+        }
+        if parsed.command.needs_terminal() {
+            return Err(not_here(command, "the browser"));
+        }
+        Ok(())
     }
 
     fn note(&mut self, _: &mut Printer, text: &str) {
@@ -171,32 +210,30 @@ impl Driver for Panel {
     }
 }
 
-fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
-    let lesson = repl.lesson.as_ref().map(|lesson| lesson.waits_for());
-    let allowed = repl.lesson.as_ref().map(|lesson| lesson.allowed()).unwrap_or_default();
-    let goals = repl.lesson.iter().flat_map(Lesson::goals);
-    let goals = goals.map(|goal| (goal.text, goal.is_met)).collect();
-    let has_next_lesson = repl.lesson.as_ref().is_some_and(Lesson::has_next_chapter);
-    let solved = repl.solved_lessons.iter().copied().collect();
-    let keeps_data = repl.current().keeps_data();
-    let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
-    let config = simulation.cluster().config();
-    let settings = Some(RingSettings::new(simulation.cluster(), config.vnodes, config.replicas));
-    let can_undo = simulation.can_redo();
-    let can_go_back = simulation.can_go_back();
-    let controls = Controls {
-        speed: *speed,
-        lesson,
-        allowed,
-        goals,
-        has_next_lesson,
-        solved,
-        settings,
-        keeps_data,
-        notice: notice.clone(),
-        can_undo,
-        can_go_back,
+/// Returns all that the page draws: the recording and the state of the controls.
+fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
+    let mut controls = Controls {
+        speed: panel.speed,
+        notice: panel.notice.clone(),
+        solved: repl.solved_lessons.iter().copied().collect(),
+        keeps_data: repl.current().keeps_data(),
+        ..Controls::default()
     };
+
+    if let Some(lesson) = &repl.lesson {
+        controls.lesson = Some(lesson.waits_for());
+        controls.allowed = lesson.allowed();
+        controls.goals = lesson.goals().into_iter().map(|goal| (goal.text, goal.is_met)).collect();
+        controls.has_next_lesson = lesson.has_next_chapter();
+    }
+
+    let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
+    let cluster = simulation.cluster();
+    let config = cluster.config();
+    controls.settings = Some(RingSettings::new(cluster, config.vnodes, config.replicas));
+    // The page's Undo restores the commands that were dropped, which is a `redo`.
+    controls.can_undo = simulation.can_redo();
+    controls.can_go_back = simulation.can_go_back();
     LiveState { recording: simulation.recording(), controls }
 }
 
@@ -208,95 +245,91 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     simulation.stop_time();
 
-    let (notice, line) = match input {
-        PageInput::Speed(speed) => {
-            panel.speed = speed;
-            return Ok(());
-        }
+    match input {
+        PageInput::Speed(speed) => panel.speed = speed,
         PageInput::Line { line, refused } => {
             if let Some(refused) = refused {
                 repl.lose_input(LostStep::from_line(&refused.text, Some(refused.code)));
             }
-            return run_line(repl, &line, panel);
+            run_line(repl, &line, panel)?;
         }
         // Discarding persisted writes requires the explicit "Continue from here" button.
         PageInput::Continue(PastMoment { line: Some(_), .. })
             if simulation.data_dir().is_some() =>
         {
-            (Ok(Some(KEEPS_DATA.to_owned())), None)
+            panel.notice = Some(KEEPS_DATA.to_owned());
         }
         PageInput::Continue(PastMoment { commands, virtual_us, line }) => {
             panel.speed = 0.0;
-            (simulation.continue_from(commands, virtual_us), line)
-        }
-        PageInput::Undo => {
-            (simulation.redo(None, &mut NoProgress).map(|_| Some(RESTORED.to_owned())), None)
-        }
-        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
-            let start = format!(
-                "Replayed on a new cluster (`kvsim ui --vnodes {vnodes} --replicas {replicas}`)"
-            );
-            let notice = simulation.restart_with(vnodes, replicas).map(|mut notes| {
-                notes.insert(0, start);
-                Some(format!("{}.", notes.join("; ")))
-            });
-            (notice, None)
-        }
-        PageInput::Replay(_) | PageInput::Preview(..) => return Ok(()),
-    };
-
-    match notice {
-        Ok(notice) => panel.notice = notice,
-        Err(error) => {
-            let diagnostic = error.diagnostic();
-            let mut text = diagnostic.summary().to_string();
-            if let Some(hint) = diagnostic.hint {
-                text = format!("{text}; {hint}");
+            match simulation.continue_from(commands, virtual_us) {
+                Ok(summary) => {
+                    panel.notice = summary;
+                    if let Some(line) = line {
+                        run_line(repl, line.as_bytes(), panel)?;
+                    }
+                }
+                // The line was meant for the past, so it must not run in the present.
+                Err(error) => panel.show_error(&error),
             }
-            panel.notice = Some(text);
-            // A line that was meant for the past must not run in the present.
-            return Ok(());
         }
-    }
-    match line {
-        Some(line) => run_line(repl, line.as_bytes(), panel),
-        None => Ok(()),
-    }
-}
-
-fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
-    let state = |repl: &mut Repl| match repl.current().simulation() {
-        Some(simulation) => (simulation.cluster().now(), simulation.can_redo()),
-        None => (Time(0), false),
-    };
-    let (before, could_redo) = state(repl);
-    let notice = panel.notice.take();
-    repl.run_typed(line, panel)?;
-
-    let (now, can_redo) = state(repl);
-    // Pause, because advancing time would discard the redo history.
-    if now < before || can_redo {
-        panel.speed = 0.0;
-    }
-    // Keep the notice while its redo button still works.
-    if could_redo && can_redo {
-        panel.notice = panel.notice.take().or(notice);
+        PageInput::Undo => match simulation.redo(None, &mut NoProgress) {
+            Ok(_) => panel.notice = Some(RESTORED.to_owned()),
+            Err(error) => panel.show_error(&error),
+        },
+        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
+            match simulation.restart_with(vnodes, replicas) {
+                Ok(mut notes) => {
+                    let command = format!("kvsim ui --vnodes {vnodes} --replicas {replicas}");
+                    notes.insert(0, format!("Replayed on a new cluster (`{command}`)"));
+                    panel.notice = Some(format!("{}.", notes.join("; ")));
+                }
+                Err(error) => panel.show_error(&error),
+            }
+        }
+        PageInput::Replay(_) | PageInput::Preview(..) => {}
     }
     Ok(())
 }
 
-/// Lets `duration` of virtual time pass, or less if the machine is too slow for that.
-fn run_time(
+/// Runs a command line from the page, and updates the controls.
+fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    let time_before = simulation.cluster().now();
+    let could_redo = simulation.can_redo();
+    let old_notice = panel.notice.take();
+
+    repl.run_typed(line, panel)?;
+
+    // The line may have opened or left a lesson, so look the simulation up again.
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    let can_redo = simulation.can_redo();
+    // Pause, because advancing time would discard the redo history.
+    if simulation.cluster().now() < time_before || can_redo {
+        panel.speed = 0.0;
+    }
+    // Keep the notice while its redo button still works.
+    if could_redo && can_redo && panel.notice.is_none() {
+        panel.notice = old_notice;
+    }
+    Ok(())
+}
+
+/// Lets the virtual time of one tick pass, or as much as the machine manages before `deadline`.
+fn run_tick(
     repl: &mut Repl,
-    mut duration: Duration,
     panel: &mut Panel,
-    is_in_time: impl Fn() -> bool,
+    clock: &MonotonicClock,
+    deadline: Time,
 ) -> io::Result<()> {
     repl.console.interrupt.set(false);
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
-    while duration > Duration::ZERO && is_in_time() {
-        simulation.run_time(duration.min(SLICE));
-        duration = duration - SLICE;
+
+    // Rounded up, or time would stand still at a very low speed.
+    let micros = (TICK.as_micros() as f64 * panel.speed).ceil() as u64;
+    let mut remaining = Duration::from_micros(micros);
+    while remaining > Duration::ZERO && clock.now() < deadline {
+        simulation.run_time(remaining.min(SLICE));
+        remaining = remaining - SLICE;
     }
     let reports = simulation.take_reports();
     repl.console.report(reports, panel)?;

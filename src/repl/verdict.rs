@@ -1,5 +1,7 @@
 //! The verdict on a session's own history, on any cluster.
 
+use std::sync::Arc;
+
 use kvsim_core::types::prose::first_names;
 use kvsim_sim::history::{Omissions, RecordedHistory};
 
@@ -31,26 +33,29 @@ pub fn caveats(history: &RecordedHistory) -> Vec<String> {
         notes.push("the history begins at the last `clear --data`".to_owned());
     }
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
-    for (keys, why) in [
-        (
-            inexpressible_keys,
-            "a TTL, a transaction, or an `--if-version` that no response had named",
-        ),
-        (shared_keys, "a change that may come from another program or an earlier session"),
-    ] {
-        if !keys.is_empty() {
-            let names: Vec<String> = keys.iter().map(|key| escape::abbreviated(key)).collect();
-            notes.push(format!(
-                "the history leaves out keys that had {why}: {}",
-                first_names(&names, MAX_NAMED_KEYS)
-            ));
-        }
-    }
+    notes.extend(omitted_keys(
+        inexpressible_keys,
+        "a TTL, a transaction, or an `--if-version` that no response had named",
+    ));
+    notes.extend(omitted_keys(
+        shared_keys,
+        "a change that may come from another program or an earlier session",
+    ));
     if *is_full {
         let operations = counted(history.operations.len() as u64, "operation");
         notes.push(format!("the history is full, so it ends after the first {operations}"));
     }
     notes
+}
+
+/// Returns a note on the `keys` that the history leaves out because of `why`, if there are any.
+fn omitted_keys(keys: &[Arc<[u8]>], why: &str) -> Option<String> {
+    if keys.is_empty() {
+        return None;
+    }
+    let names: Vec<String> = keys.iter().map(|key| escape::abbreviated(key)).collect();
+    let names = first_names(&names, MAX_NAMED_KEYS);
+    Some(format!("the history leaves out keys that had {why}: {names}"))
 }
 
 const MAX_NAMED_KEYS: usize = 5;

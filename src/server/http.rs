@@ -192,7 +192,7 @@ impl HttpServer {
     ) -> io::Result<()> {
         let mut reserve = PeerReserve::default();
         let mut stop = pin!(stop);
-        let (stopping, watching) = watch::channel(false);
+        let (stop_sender, is_stopping) = watch::channel(false);
         let mut clients = JoinSet::new();
         let mut turned_away = JoinSet::new();
 
@@ -206,36 +206,39 @@ impl HttpServer {
                 Some(_) = turned_away.join_next() => continue,
                 accepted = listener.accept() => accepted,
             };
-            match accepted {
-                Ok((stream, _)) if clients.len() < self.limits.connections => {
-                    clients.spawn(connection::serve(self.clone(), stream, None, watching.clone()));
-                }
-                Ok((stream, _)) => {
-                    // The client limit is reached, but this connection may be from a peer.
-                    if self.identity.is_some()
-                        && reserve.make_room(self.limits.peer_connections).await
-                    {
-                        reserve.spawn(|is_peer| {
-                            connection::serve(self.clone(), stream, Some(is_peer), watching.clone())
-                        });
-                        continue;
-                    }
-                    self.counters.lock().refused += 1;
-                    if turned_away.len() < self.limits.turned_away {
-                        turned_away.spawn(connection::turn_away(stream, self.limits));
-                    }
-                }
+            let Ok((stream, _)) = accepted else {
                 // Out of file descriptors, or the client is gone already. An immediate retry would
                 // fail again.
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+
+            if clients.len() < self.limits.connections {
+                clients.spawn(connection::serve(self.clone(), stream, None, is_stopping.clone()));
+                continue;
+            }
+
+            // The client limit is reached, but this connection may be from a peer.
+            if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
+                reserve.spawn(|is_peer| {
+                    connection::serve(self.clone(), stream, Some(is_peer), is_stopping.clone())
+                });
+                continue;
+            }
+
+            // Refuse the connection: with 503, unless too many are being sent that already.
+            self.counters.lock().refused += 1;
+            if turned_away.len() < self.limits.turned_away {
+                turned_away.spawn(connection::turn_away(stream, self.limits));
             }
         }
 
+        // Stop accepting, and let the running requests finish.
         drop(listener);
-        _ = stopping.send(true);
+        _ = stop_sender.send(true);
         let all_ended = async {
-            while clients.join_next().await.is_some() || reserve.tasks.join_next().await.is_some() {
-            }
+            while clients.join_next().await.is_some() {}
+            while reserve.tasks.join_next().await.is_some() {}
         };
         // Dropping the set cuts off the requests that are still running.
         _ = tokio::time::timeout(self.limits.finish, all_ended).await;
@@ -263,14 +266,15 @@ impl PeerReserve {
             return true;
         }
 
-        let unproven = self.by_age.iter().find(|(_, is_peer)| !is_peer.load(Ordering::Relaxed));
-        let Some((oldest, _)) = unproven else { return false };
+        let unidentified = self.by_age.iter().find(|(_, is_peer)| !is_peer.load(Ordering::Relaxed));
+        let Some((oldest, _)) = unidentified else { return false };
         oldest.abort();
         // Its descriptor is free only when the task has ended.
         self.tasks.join_next().await;
         true
     }
 
+    /// Spawns the task that `serve` returns, and passes it the flag to set for a peer.
     fn spawn<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         serve: impl FnOnce(Arc<AtomicBool>) -> F,

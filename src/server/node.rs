@@ -54,20 +54,20 @@ pub struct NodeFlags {
     pub port: u16,
 
     /// The node's name [default: the port]
-    #[arg(long, value_name = "NAME", value_parser = label)]
+    #[arg(long, value_name = "NAME", value_parser = parse_label)]
     pub id: Option<String>,
 
     /// A node of the cluster to join. Without it, a new directory starts a new cluster
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_join_address)]
     pub join: Option<String>,
 
     /// The address at which the others reach this node, if a proxy is in front of it [default:
     /// 127.0.0.1:PORT]
-    #[arg(long, value_name = "127.0.0.1:PORT", value_parser = advertised)]
+    #[arg(long, value_name = "127.0.0.1:PORT", value_parser = parse_advertised_address)]
     pub advertise: Option<String>,
 }
 
-fn advertised(text: &str) -> Result<String, &'static str> {
+fn parse_advertised_address(text: &str) -> Result<String, &'static str> {
     if is_node_address(text) {
         Ok(text.to_owned())
     } else {
@@ -75,17 +75,21 @@ fn advertised(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn label(text: &str) -> Result<String, String> {
-    check_label(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+fn parse_label(text: &str) -> Result<String, String> {
+    check_label(text).map_err(|error| error.to_string())?;
+    Ok(text.to_owned())
 }
 
 /// Parses a loopback `HOST:PORT`.
-fn address(text: &str) -> Result<String, &'static str> {
-    match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
-        Some(("127.0.0.1" | "localhost" | "[::1]", Ok(1..))) => Ok(text.to_owned()),
-        Some((_, Ok(_))) => Err("nodes listen on localhost only, so use 127.0.0.1:PORT"),
-        _ => Err("expected HOST:PORT, such as 127.0.0.1:8081"),
+fn parse_join_address(text: &str) -> Result<String, &'static str> {
+    let malformed = "expected HOST:PORT, such as 127.0.0.1:8081";
+    let (host, port) = text.rsplit_once(':').ok_or(malformed)?;
+    let port: u16 = port.parse().map_err(|_| malformed)?;
+
+    if port == 0 || !matches!(host, "127.0.0.1" | "localhost" | "[::1]") {
+        return Err("nodes listen on localhost only, so use 127.0.0.1:PORT");
     }
+    Ok(text.to_owned())
 }
 
 /// The settings of a node.
@@ -112,7 +116,7 @@ impl NodeSettings {
     }
 
     /// Returns the data directory's name for messages.
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         match &self.data_dir {
             Some(path) => path.display().to_string(),
             None => "memory".to_owned(),
@@ -132,25 +136,16 @@ struct ProcessState {
 /// A signal during startup exits immediately, because no operation is running yet.
 pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let port = settings.flags.port;
-    let failed = |error| NodeError::Port(port, error);
+    let port_error = |error| NodeError::Port(port, error);
     let _ = writeln!(io::stdout(), "Starting Node on Port {port}...");
-    let _flush = logger::start(port).map_err(failed)?;
-    info!("starting kvsim {} with its data in {}", env!("CARGO_PKG_VERSION"), settings.place());
+    let _flush = logger::start(port).map_err(port_error)?;
+    info!("starting kvsim {} with its data in {}", env!("CARGO_PKG_VERSION"), settings.location());
 
     let runtime =
-        Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
-    let termination = runtime.block_on(async { catch_termination() }).map_err(failed)?;
+        Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(port_error)?;
+    let termination = runtime.block_on(async { catch_termination() }).map_err(port_error)?;
     let state = Arc::new(ProcessState::default());
-    let shared = Arc::clone(&state);
-    runtime.spawn(async move {
-        termination.await;
-        if !shared.is_serving.load(Ordering::SeqCst) {
-            info!("stopped during startup");
-            log::logger().flush();
-            std::process::exit(INTERRUPTED_EXIT_CODE);
-        }
-        shared.must_stop.store(true, Ordering::SeqCst);
-    });
+    runtime.spawn(stop_on_signal(termination, Arc::clone(&state)));
 
     let mut exit = serve(settings, &runtime, &state, false)?;
     while exit == NodeExit::JoinAborted {
@@ -158,7 +153,23 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
         warn!("retrying the join, because a node did not respond in time");
         exit = serve(settings, &runtime, &state, true)?;
     }
+    log_exit(exit, settings);
+    Ok(())
+}
 
+/// Waits for a signal, then asks the node to stop. Exits the process if the node is still starting.
+async fn stop_on_signal(signal: impl Future<Output = ()>, state: Arc<ProcessState>) {
+    signal.await;
+    if !state.is_serving.load(Ordering::SeqCst) {
+        info!("stopped during startup");
+        log::logger().flush();
+        std::process::exit(INTERRUPTED_EXIT_CODE);
+    }
+    state.must_stop.store(true, Ordering::SeqCst);
+}
+
+/// Logs why the node exits, and what has become of its data.
+fn log_exit(exit: NodeExit, settings: &NodeSettings) {
     let left = "the node has left its cluster and is exiting";
     match (exit, &settings.data_dir) {
         (NodeExit::Left, Some(path)) => {
@@ -172,7 +183,6 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
             info!("the node has stopped, and its data is gone because it was only in memory")
         }
     }
-    Ok(())
 }
 
 /// Starts the node and serves until it exits. If it `rejoins`, the ID in its WAL is obsolete.
@@ -183,48 +193,52 @@ fn serve(
     rejoins: bool,
 ) -> Result<NodeExit, NodeError> {
     let port = settings.flags.port;
-    let failed = |error: io::Error| NodeError::Port(port, error);
+    let port_error = |error: io::Error| NodeError::Port(port, error);
+
     // A node that joins through itself would wait for its own answer.
-    let is_own = |join: &String| {
-        join.ends_with(&format!(":{port}")) || Some(join) == settings.flags.advertise.as_ref()
-    };
-    if let Some(address) = settings.flags.join.clone().filter(is_own) {
-        return Err(NodeError::OwnAddress { address });
+    if let Some(join) = &settings.flags.join
+        && (join.ends_with(&format!(":{port}")) || settings.flags.advertise.as_ref() == Some(join))
+    {
+        return Err(NodeError::OwnAddress { address: join.clone() });
     }
 
     let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }
         .within_system();
     // The port is bound before the join, because the other nodes connect to it as soon as the join
     // begins.
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
-    let listening = listener.local_addr().map_err(failed)?.to_string();
-    let address = settings.flags.advertise.clone().unwrap_or_else(|| listening.clone());
-    let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(port_error)?;
+    let local_address = listener.local_addr().map_err(port_error)?.to_string();
+    let address = settings.flags.advertise.clone().unwrap_or_else(|| local_address.clone());
+
+    // Open the data directory, and join the cluster if necessary.
+    let (dir, id) = joining::find_identity(settings, &address, rejoins)?;
     let directory_notes = dir.directory.finish_recovery();
     for note in dir.recovery_note.iter().chain(&directory_notes) {
         warn!("{note}");
     }
 
-    let (event_loop, inputs) = NodeLoop::open(dir, number, &address)?;
+    // Start the event loop on its own thread.
+    let (event_loop, inputs) = NodeLoop::open(dir, id, &address)?;
     let handle = NodeHandle::new(event_loop.identity(), inputs);
     state.is_serving.store(true, Ordering::SeqCst);
     if !rejoins {
         // Scripts wait for this line, so it does not depend on `RUST_LOG`.
-        let _ = writeln!(io::stdout(), "listening on http://{listening}");
+        let _ = writeln!(io::stdout(), "listening on http://{local_address}");
     }
     let thread = thread::Builder::new()
         .name("node".to_owned())
         .spawn(|| event_loop.run())
-        .map_err(failed)?;
+        .map_err(port_error)?;
     if let Some(contact) = settings.flags.join.clone() {
         let node = handle.clone();
         thread::Builder::new()
-            .spawn(move || joining::keep_asking(&contact, &node))
-            .map_err(failed)?;
+            .spawn(move || joining::poll_contact(&contact, &node))
+            .map_err(port_error)?;
     }
 
-    // The server outlives the event loop, whose last operations still need messages from the peers.
-    let ended = async {
+    // Serve HTTP until the event loop ends, because its last operations still need messages from
+    // the peers. Meanwhile, pass a termination signal on to it.
+    let event_loop_end = async {
         let mut is_stopping = false;
         while !thread.is_finished() {
             // Only once: `stop` blocks while the queue of the event loop is full.
@@ -235,16 +249,15 @@ fn serve(
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let served = runtime.block_on(async {
+    let result = runtime.block_on(async {
         listener.set_nonblocking(true)?;
-        HttpServer::for_node(handle.clone(), limits)
-            .serve(tokio::net::TcpListener::from_std(listener)?, ended)
-            .await
+        let server = HttpServer::for_node(handle.clone(), limits);
+        server.serve(tokio::net::TcpListener::from_std(listener)?, event_loop_end).await
     });
 
     // If the server has failed, the event loop still runs.
     handle.stop();
-    served.map_err(failed)?;
+    result.map_err(port_error)?;
     Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
 }
 
@@ -257,8 +270,8 @@ mod tests {
 
     #[test]
     fn join_address_must_be_local() {
-        assert_eq!(address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
-        assert_eq!(address("localhost:1").unwrap(), "localhost:1");
+        assert_eq!(parse_join_address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
+        assert_eq!(parse_join_address("localhost:1").unwrap(), "localhost:1");
         for wrong in [
             "",
             "8081",
@@ -268,7 +281,7 @@ mod tests {
             "10.0.0.1:8081",
             "example.org:80",
         ] {
-            assert!(address(wrong).is_err(), "{wrong}");
+            assert!(parse_join_address(wrong).is_err(), "{wrong}");
         }
     }
 }

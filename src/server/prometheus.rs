@@ -10,14 +10,15 @@ pub(super) fn family(
     samples: impl IntoIterator<Item = (impl AsRef<str>, u64)>,
 ) -> String {
     let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-    let lines = samples
-        .into_iter()
-        .map(|(labels, value)| format!("kvsim_{name}{} {value}\n", labels.as_ref()));
-    format!("# HELP kvsim_{name} {help}\n# TYPE kvsim_{name} {kind}\n{}", lines.collect::<String>())
+    let mut text = format!("# HELP kvsim_{name} {help}\n# TYPE kvsim_{name} {kind}\n");
+    for (selector, value) in samples {
+        text += &format!("kvsim_{name}{} {value}\n", selector.as_ref());
+    }
+    text
 }
 
 /// Returns a metric with one sample and no labels.
-pub(super) fn figure(name: &str, help: &str, value: u64) -> String {
+pub(super) fn metric(name: &str, help: &str, value: u64) -> String {
     family(name, help, [("", value)])
 }
 

@@ -62,9 +62,9 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
     fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
 
     /// Handles a peer RPC, such as a join. The request and the response are JSON.
-    fn admit(
+    fn receive_rpc(
         &self,
-        joiner: Vec<u8>,
+        body: Vec<u8>,
         client: ClientConnection,
     ) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }

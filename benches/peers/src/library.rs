@@ -82,7 +82,8 @@ fn measure<S: Store>(keys: u64) -> Result<Rates> {
 fn put_all(store: &impl Store, numbers: Range<u64>, round: u64) -> Result<()> {
     for first in numbers.clone().step_by(BATCH as usize) {
         let batch = first..numbers.end.min(first + BATCH);
-        store.put(&Vec::from_iter(batch.map(|number| (key(number), value(number, round)))))?;
+        let pairs: Vec<_> = batch.map(|number| (key(number), value(number, round))).collect();
+        store.put(&pairs)?;
     }
     Ok(())
 }
@@ -105,7 +106,7 @@ fn in_threads(count: u64, work: impl Fn(Range<u64>) -> Result<()> + Sync) -> Res
     thread::scope(|scope| {
         let parts =
             (0..THREADS).map(|index| count * index / THREADS..count * (index + 1) / THREADS);
-        let threads = Vec::from_iter(parts.map(|part| scope.spawn(move || work(part))));
+        let threads: Vec<_> = parts.map(|part| scope.spawn(move || work(part))).collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("a store has panicked"))
     })?;
     Ok(rate(count, started))

@@ -25,7 +25,7 @@ pub fn rate(count: u64, started: Instant) -> f64 {
 }
 
 pub fn median(rates: impl Iterator<Item = f64>) -> f64 {
-    let mut rates = Vec::from_iter(rates);
+    let mut rates: Vec<f64> = rates.collect();
     rates.sort_by(f64::total_cmp);
     rates[rates.len() / 2]
 }

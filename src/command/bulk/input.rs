@@ -36,11 +36,12 @@ pub struct FileProblem {
 /// A file or standard input. Holds one line in memory at a time.
 pub struct Input {
     reader: Box<dyn BufRead>,
+    /// The maximum length of a line, in bytes.
     pub max_line: usize,
     /// The current line, with its line end.
     pub line: Vec<u8>,
-    /// Its number, from 1.
-    pub number: u64,
+    /// The number of the current line, from 1.
+    pub line_number: u64,
     pub bytes_read: u64,
     /// The size of the file, or 0 if that is unknown.
     pub size: u64,
@@ -53,7 +54,7 @@ impl Input {
         max_line: usize,
     ) -> Result<Input, FileProblem> {
         let InputFile { reader, size } = open_input(path).map_err(|error| unreadable(&error))?;
-        Ok(Input { reader, max_line, line: Vec::new(), number: 0, bytes_read: 0, size })
+        Ok(Input { reader, max_line, line: Vec::new(), line_number: 0, bytes_read: 0, size })
     }
 
     /// Reads the next line. Returns false at the end of the file.
@@ -61,22 +62,23 @@ impl Input {
         self.line.clear();
         // Without a limit, a file without line ends would be read into memory whole.
         let mut limited = self.reader.by_ref().take(self.max_line as u64 + 1);
-        if limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))? == 0 {
+        let size = limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))?;
+        if size == 0 {
             return Ok(false);
         }
         self.bytes_read += self.line.len() as u64;
-        self.number += 1;
+        self.line_number += 1;
 
-        if self.number == 1 && self.line.starts_with(ZIP_MARK) {
+        if self.line_number == 1 && self.line.starts_with(ZIP_MARK) {
             let problem = "the file is a ZIP archive (such as .xlsx)".to_owned();
             return Err(FileProblem { problem, remedy: "save it as CSV and load it again" });
         }
-        if self.number == 1 && is_utf_16(&self.line) {
+        if self.line_number == 1 && is_utf_16(&self.line) {
             let problem = "the file is UTF-16".to_owned();
             return Err(FileProblem { problem, remedy: SAVE_AS_UTF_8 });
         }
         if self.line.len() > self.max_line {
-            return Err(bad_line(self.number, TOO_LONG));
+            return Err(bad_line(self.line_number, TOO_LONG));
         }
         Ok(true)
     }
@@ -94,10 +96,13 @@ fn unreadable(error: &io::Error) -> FileProblem {
 /// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other
 /// byte.
 pub fn is_utf_16(line: &[u8]) -> bool {
-    let has_zeros = |first: usize| line.iter().skip(first).step_by(2).all(|byte| *byte == 0);
-    // A key, a tab and a line feed take at least five bytes.
-    UTF_16_MARKS.iter().any(|mark| line.starts_with(mark))
-        || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
+    if UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) {
+        return true;
+    }
+
+    // In UTF-16, a key, a tab and a line feed take at least five bytes.
+    let has_zeros_from = |start: usize| line.iter().skip(start).step_by(2).all(|byte| *byte == 0);
+    line.len() >= 5 && (has_zeros_from(0) || has_zeros_from(1))
 }
 
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";

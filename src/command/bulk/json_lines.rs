@@ -12,28 +12,30 @@ use crate::command::response::LoadReport;
 
 pub struct JsonReader {
     input: Input,
-    key: String,
+    key_field: String,
     /// `None` if the value is the whole line.
-    value: Option<String>,
+    value_field: Option<String>,
 }
 
 /// The top-level fields of a line, still unparsed.
 type Object<'a> = BTreeMap<String, &'a RawValue>;
 
 impl JsonReader {
-    pub fn new(input: Input, FileLayout { key, value, .. }: &FileLayout) -> JsonReader {
-        let value = match (key, value) {
-            (None, None) => Some("value".to_owned()),
+    pub fn new(input: Input, layout: &FileLayout) -> JsonReader {
+        let key_field = layout.key.clone().unwrap_or_else(|| "key".to_owned());
+        let value_field = match &layout.value {
+            Some(field) => Some(field.clone()),
             // With only `--key`, the whole line is the value.
-            _ => value.clone(),
+            None if layout.key.is_some() => None,
+            None => Some("value".to_owned()),
         };
-        JsonReader { input, key: key.clone().unwrap_or_else(|| "key".to_owned()), value }
+        JsonReader { input, key_field, value_field }
     }
 
     fn parse(&self, line: &[u8]) -> Result<Pair, FileProblem> {
         let object: Object = serde_json::from_slice(line).map_err(|_| self.invalid_json())?;
-        let key = self.text_of(&object, &self.key)?;
-        let value = match &self.value {
+        let key = self.text_of(&object, &self.key_field)?;
+        let value = match &self.value_field {
             Some(name) => self.text_of(&object, name)?,
             None => line.into(),
         };
@@ -42,7 +44,7 @@ impl JsonReader {
 
     /// Returns the field `name`: a string without its quotes, and any other value as it is written.
     fn text_of(&self, object: &Object, name: &str) -> Result<Vec<u8>, FileProblem> {
-        let number = self.input.number;
+        let number = self.input.line_number;
         let Some(value) = object.get(name) else {
             return Err(FileProblem {
                 problem: format!("line {number} has no {}", field(name)),
@@ -56,14 +58,14 @@ impl JsonReader {
                 Ok(text.into_bytes())
             }
             // All such records would share one key.
-            "null" if name == self.key => Err(bad_line(number, "has null as its key")),
+            "null" if name == self.key_field => Err(bad_line(number, "has null as its key")),
             json => Ok(json.into()),
         }
     }
 
     fn invalid_json(&self) -> FileProblem {
         FileProblem {
-            problem: format!("line {} is not a valid JSON object", self.input.number),
+            problem: format!("line {} is not a valid JSON object", self.input.line_number),
             remedy: "fix the line, or rename the file to .tsv if tabs separate its keys and values",
         }
     }
@@ -75,7 +77,7 @@ impl Records for JsonReader {
             let line = &self.input.line;
             let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
             if !line.is_empty() {
-                return Ok(Some((self.input.number, self.parse(line)?)));
+                return Ok(Some((self.input.line_number, self.parse(line)?)));
             }
         }
         Ok(None)
@@ -86,8 +88,12 @@ impl Records for JsonReader {
     }
 
     fn describe(&self, report: &mut LoadReport) {
-        let value = self.value.as_deref().map_or("the whole line".to_owned(), field);
-        report.notes.push(format!("took keys from {} and values from {value}", field(&self.key)));
+        let keys = field(&self.key_field);
+        let values = match &self.value_field {
+            Some(name) => field(name),
+            None => "the whole line".to_owned(),
+        };
+        report.notes.push(format!("took keys from {keys} and values from {values}"));
     }
 }
 

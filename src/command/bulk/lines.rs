@@ -35,19 +35,21 @@ pub const LONE_RETURN_REMEDY: &str = "save the file with LF line endings, or kee
 pub struct LineReader {
     input: Input,
     max_value: usize,
-    found: Peculiarities,
+    quirks: Quirks,
 }
 
+/// The unusual features that the file has shown so far. They affect parsing, hints and notes.
 #[derive(Default)]
-struct Peculiarities {
+struct Quirks {
     /// True if the first line has a byte order mark or ends in CRLF.
     is_cleaned: bool,
-    has_returns: bool,
+    /// True if the first line ends in CRLF, so that CRLF is stripped from every line.
+    uses_crlf: bool,
     /// True if the file begins with [`EXACT`].
     is_exact: bool,
-    /// The plain lines whose value ends in a carriage return.
+    /// The number of plain lines whose value ends in a carriage return.
     kept_returns: u64,
-    /// The plain lines with a cell in double quotes.
+    /// The number of plain lines with a cell in double quotes.
     quoted_cells: u64,
     /// True if the first line is the header of `dump --as tsv`.
     has_header: bool,
@@ -55,7 +57,7 @@ struct Peculiarities {
 
 impl LineReader {
     pub fn new(input: Input, max_value: usize) -> LineReader {
-        LineReader { input, max_value, found: Peculiarities::default() }
+        LineReader { input, max_value, quirks: Quirks::default() }
     }
 }
 
@@ -64,36 +66,40 @@ impl Records for LineReader {
         if !self.input.advance()? {
             return Ok(None);
         }
-        let (number, found) = (self.input.number, &mut self.found);
+        let number = self.input.line_number;
+        let quirks = &mut self.quirks;
         let mut text = self.input.line.as_slice();
+
+        // The first line decides how the whole file is read.
         if number == 1 {
             if text == EXACT {
-                found.is_exact = true;
+                quirks.is_exact = true;
                 return self.next();
             }
-            found.has_header = text == b"key\tvalue\n";
-            // The first line decides for the whole file. In any other file, a final `\r` belongs to
-            // the value.
-            found.has_returns = text.ends_with(b"\r\n");
-            found.is_cleaned = found.has_returns || text.starts_with(BYTE_ORDER_MARK);
+            quirks.has_header = text == b"key\tvalue\n";
+            quirks.uses_crlf = text.ends_with(b"\r\n");
+            quirks.is_cleaned = quirks.uses_crlf || text.starts_with(BYTE_ORDER_MARK);
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
-        if !found.is_exact && has_lone_return(text) {
+
+        // Check the line end. Unless the file uses CRLF, a CR before the LF belongs to the value.
+        if !quirks.is_exact && has_lone_return(text) {
             let problem =
                 format!("line {number} ends in a carriage return (CR) without a line feed");
             return Err(FileProblem { problem, remedy: LONE_RETURN_REMEDY });
         }
-        if found.has_returns {
+        if quirks.uses_crlf {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
         }
 
-        // A quoted line begins with a tab, and its value ends at its quote.
-        if !found.is_exact && !text.starts_with(b"\t") {
+        // A plain line is stored verbatim, so count the bytes that the user may not expect.
+        let is_plain = !text.starts_with(b"\t");
+        if is_plain && !quirks.is_exact {
             if text.ends_with(b"\r\n") || text.ends_with(b"\r") {
-                found.kept_returns += 1;
+                quirks.kept_returns += 1;
             }
             if text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")) {
-                found.quoted_cells += 1;
+                quirks.quoted_cells += 1;
             }
         }
 
@@ -101,7 +107,7 @@ impl Records for LineReader {
             Ok(pair) => Ok(Some((number, pair))),
             Err(what) => {
                 let mut problem = bad_line(number, what);
-                if let Some(remedy) = other_format_hint(number, text, found) {
+                if let Some(remedy) = other_format_hint(number, text, quirks) {
                     problem.remedy = remedy;
                 }
                 Err(problem)
@@ -114,15 +120,15 @@ impl Records for LineReader {
     }
 
     fn describe(&self, report: &mut LoadReport) {
-        report.is_cleaned = self.found.is_cleaned;
-        report.kept_returns = self.found.kept_returns;
-        if self.found.has_header {
+        report.is_cleaned = self.quirks.is_cleaned;
+        report.kept_returns = self.quirks.kept_returns;
+        if self.quirks.has_header {
             report
                 .notes
                 .push("line 1 was stored as a key (if it is a header, add `--as tsv`)".to_owned());
         }
-        if self.found.quoted_cells > 0 {
-            let lines = counted(self.found.quoted_cells, "line");
+        if self.quirks.quoted_cells > 0 {
+            let lines = counted(self.quirks.quoted_cells, "line");
             report.notes.push(format!(
                 "kept the quotes in {lines} (if a spreadsheet wrote them, add `--as tsv`)"
             ));
@@ -131,14 +137,14 @@ impl Records for LineReader {
 }
 
 /// Returns a hint if an invalid line suggests that the file has another format.
-fn other_format_hint(number: u64, line: &[u8], found: &Peculiarities) -> Option<&'static str> {
+fn other_format_hint(number: u64, line: &[u8], quirks: &Quirks) -> Option<&'static str> {
     if number == 1 && line.starts_with(b"{") {
         Some("if the file is JSON Lines, add `--as jsonl`")
     } else if number == 1 && line.starts_with(b"[") {
         Some("convert a JSON array to JSON Lines with `jq -c '.[]'`")
     } else if number == 1 && line.iter().any(|byte| b",;".contains(byte)) {
         Some("if the file is CSV, add `--as csv`")
-    } else if found.quoted_cells > 0 {
+    } else if quirks.quoted_cells > 0 {
         Some("if a spreadsheet wrote the file, add `--as tsv`")
     } else {
         None
@@ -163,17 +169,18 @@ pub fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
     {
         return Ok(Pair { key, value, ttl: parse_ttl(rest)? });
     }
+
+    // The line is not quoted, so split it at its first tab.
     if line.is_empty() {
         return Err("is empty");
     }
     if line.len() > Key::MAX_LEN + 1 + max_value {
         return Err(TOO_LONG);
     }
-    let mut parts = line.splitn(2, |byte| *byte == b'\t').map(<[u8]>::to_vec);
-    match (parts.next(), parts.next()) {
-        (Some(key), Some(value)) => Ok(Pair { key, value, ttl: None }),
-        _ => Err("has no tab between key and value"),
-    }
+    let Some(tab) = line.iter().position(|byte| *byte == b'\t') else {
+        return Err("has no tab between key and value");
+    };
+    Ok(Pair { key: line[..tab].to_vec(), value: line[tab + 1..].to_vec(), ttl: None })
 }
 
 /// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for
@@ -188,9 +195,15 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
     if rest.is_empty() {
         return Ok(None);
     }
-    let text = str::from_utf8(rest).ok().and_then(|rest| rest.strip_prefix(TTL_FIELD));
-    let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Duration::ZERO);
-    ttl.map(Some).ok_or("ends in text that is not a TTL above zero (such as `ttl=90s`)")
+
+    if let Ok(text) = str::from_utf8(rest)
+        && let Some(literal) = text.strip_prefix(TTL_FIELD)
+        && let Some(ttl) = units::duration(literal)
+        && ttl > Duration::ZERO
+    {
+        return Ok(Some(ttl));
+    }
+    Err("ends in text that is not a TTL above zero (such as `ttl=90s`)")
 }
 
 /// Returns the line for a key and its value. It is quoted only if `load` could misread the plain

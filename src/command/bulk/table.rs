@@ -1,4 +1,9 @@
 //! CSV, and TSV as spreadsheets write it: rows of cells that are quoted as in RFC 4180.
+//!
+//! The `csv` crate splits rows into cells, but it accepts any input: a stray quote silently merges
+//! rows. So it reads through a [`LineSource`], which hands it one line at a time and keeps the raw
+//! text of the current row. [`TableReader`] compares the cells with that text, and then picks the
+//! key and the value from the [`Columns`] that the first row has defined.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -13,14 +18,16 @@ use crate::command::grammar::FileLayout;
 use crate::command::numbers::plural;
 use crate::command::response::LoadReport;
 
+/// Reads each row of a CSV or TSV file as a key and a value.
 pub struct TableReader {
-    rows: csv::Reader<LineFeed>,
+    rows: csv::Reader<LineSource>,
     delimiter: u8,
     layout: FileLayout,
     /// Set when the first row is read.
     columns: Option<Columns>,
 }
 
+/// The columns of a file, and the indexes of those with the key and the value.
 struct Columns {
     /// Without a header, these are numbers from 1.
     names: Vec<String>,
@@ -32,17 +39,18 @@ struct Columns {
 
 /// Feeds the parser one line at a time. Otherwise an unclosed quote would swallow the rest of the
 /// file, and line numbers would be wrong after CRLF.
-struct LineFeed {
+struct LineSource {
     input: Input,
     /// Bytes of the current line already passed to the parser.
-    taken: usize,
-    /// The current row, once it has begun.
+    position: usize,
+    /// The row that the parser is reading. [`TableReader`] takes it when it is complete, so this is
+    /// `None` between rows.
     row: Option<RawRow>,
     /// The reason why the last read failed, which the parser cannot pass on.
     problem: Option<FileProblem>,
 }
 
-/// A row as the file has it, as far as it has been read.
+/// The unparsed text of a row so far. It spans several lines if a quoted cell contains a line end.
 #[derive(Default)]
 struct RawRow {
     first_line: u64,
@@ -52,37 +60,38 @@ struct RawRow {
 impl TableReader {
     /// Reads the first row at once, to detect the delimiter.
     pub fn csv(input: Input, layout: &FileLayout) -> Result<TableReader, FileProblem> {
-        let mut feed = LineFeed::new(input);
-        let delimiter = feed.detect_delimiter()?;
-        Ok(TableReader::new(feed, delimiter, layout))
+        let mut source = LineSource::new(input);
+        let delimiter = source.detect_delimiter()?;
+        Ok(TableReader::new(source, delimiter, layout))
     }
 
     pub fn tsv(input: Input, layout: &FileLayout) -> TableReader {
-        TableReader::new(LineFeed::new(input), b'\t', layout)
+        TableReader::new(LineSource::new(input), b'\t', layout)
     }
 
-    fn new(feed: LineFeed, delimiter: u8, layout: &FileLayout) -> TableReader {
+    fn new(source: LineSource, delimiter: u8, layout: &FileLayout) -> TableReader {
         let rows = csv::ReaderBuilder::new()
             .delimiter(delimiter)
             .has_headers(false)
             .flexible(true)
-            .from_reader(feed);
+            .from_reader(source);
         TableReader { rows, delimiter, layout: layout.clone(), columns: None }
     }
 
+    /// Returns the next row with the line on which it begins, or `None` at the end of the file.
     fn next_row(&mut self) -> Result<Option<(u64, StringRecord)>, FileProblem> {
         let mut row = ByteRecord::new();
-        // With these settings only the feed can fail.
+        // With these settings only the source can fail, and it stores the reason in `problem`.
         let has_row = self.rows.read_byte_record(&mut row).unwrap_or(false);
-        let feed = self.rows.get_mut();
+        let source = self.rows.get_mut();
         if !has_row {
-            return match feed.problem.take() {
+            return match source.problem.take() {
                 Some(problem) => Err(problem),
                 None => Ok(None),
             };
         }
 
-        let RawRow { first_line: line, bytes } = feed.row.take().unwrap_or_default();
+        let RawRow { first_line: line, bytes } = source.row.take().unwrap_or_default();
         let Ok(row) = StringRecord::from_byte_record(row) else {
             let problem = format!("line {line} is not UTF-8");
             return Err(FileProblem { problem, remedy: SAVE_AS_UTF_8 });
@@ -95,28 +104,16 @@ impl TableReader {
 impl Records for TableReader {
     fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
         let Some((line, row)) = self.next_row()? else { return Ok(None) };
-
-        // The first row decides the columns. If it is a header, it is no record.
-        let is_first = self.columns.is_none();
-        let Columns { names, key, value, .. } = match &self.columns {
-            Some(columns) => columns,
-            None => &*self.columns.insert(Columns::choose(line, &row, &self.layout)?),
-        };
-        if is_first && !self.layout.no_header {
-            return self.next();
-        }
-        if row.len() != names.len() {
-            return Err(bad_line(
-                line,
-                &format!("has {} instead of {}", plural(row.len(), "column"), names.len()),
-            ));
+        if let Some(columns) = &self.columns {
+            return Ok(Some((line, columns.pair(line, &row)?)));
         }
 
-        let value = match value {
-            Some(column) => row[*column].to_owned(),
-            None => serde_json::Value::from_iter(names.iter().zip(&row)).to_string(),
-        };
-        Ok(Some((line, Pair { key: row[*key].into(), value: value.into(), ttl: None })))
+        // The first row defines the columns. It is a record only if the file has no header.
+        let columns = self.columns.insert(Columns::choose(line, &row, &self.layout)?);
+        if self.layout.no_header {
+            return Ok(Some((line, columns.pair(line, &row)?)));
+        }
+        self.next()
     }
 
     fn input(&self) -> &Input {
@@ -124,17 +121,19 @@ impl Records for TableReader {
     }
 
     fn describe(&self, report: &mut LoadReport) {
-        let Some(Columns { names, header_line, key, value }) = &self.columns else { return };
+        let Some(columns) = &self.columns else { return };
         if self.delimiter == b';' {
             report.notes.push("the columns are separated by semicolons".to_owned());
         }
-        let column = |at: usize| match header_line {
-            Some(_) => format!("column '{}'", escape::abbreviated(names[at].as_bytes())),
-            None => format!("column {}", at + 1),
+
+        let keys = columns.describe(columns.key);
+        let values = match columns.value {
+            Some(index) => columns.describe(index),
+            None => "the whole row, as JSON".to_owned(),
         };
-        let value = value.map_or("the whole row, as JSON".to_owned(), column);
-        report.notes.push(format!("took keys from {} and values from {value}", column(*key)));
-        if let Some(line) = header_line {
+        report.notes.push(format!("took keys from {keys} and values from {values}"));
+
+        if let Some(line) = columns.header_line {
             let note = format!("skipped the header on line {line} (`--no-header` loads it too)");
             report.notes.push(note);
         }
@@ -142,6 +141,7 @@ impl Records for TableReader {
 }
 
 impl Columns {
+    /// Finds the columns that `layout` asks for in the `first` row, which begins on `line`.
     fn choose(
         line: u64,
         first: &StringRecord,
@@ -174,12 +174,13 @@ impl Columns {
         let value = match &layout.value {
             Some(name) => Some(find_column(&names, name)?),
             // Of two columns, the one that is not the key holds the value.
-            None if names.len() == 2 => Some(1 - key),
+            None if names.len() == 2 => Some(if key == 0 { 1 } else { 0 }),
             None => None,
         };
 
         // A JSON object of the whole row would lose one of two columns with the same name.
-        if value.is_none() && names.iter().collect::<BTreeSet<_>>().len() < names.len() {
+        let distinct_names: BTreeSet<&String> = names.iter().collect();
+        if value.is_none() && distinct_names.len() < names.len() {
             let problem = format!("the header on line {line} has two columns with the same name");
             let remedy = "rename one of them, or add `--value COLUMN` or `--no-header`";
             return Err(FileProblem { problem, remedy });
@@ -187,6 +188,28 @@ impl Columns {
 
         let header_line = if layout.no_header { None } else { Some(line) };
         Ok(Columns { names, header_line, key, value })
+    }
+
+    /// Returns the key and the value of the row that begins on `line`.
+    fn pair(&self, line: u64, row: &StringRecord) -> Result<Pair, FileProblem> {
+        if row.len() != self.names.len() {
+            let columns = plural(row.len(), "column");
+            return Err(bad_line(line, &format!("has {columns} instead of {}", self.names.len())));
+        }
+
+        let value = match self.value {
+            Some(index) => row[index].to_owned(),
+            None => serde_json::Value::from_iter(self.names.iter().zip(row)).to_string(),
+        };
+        Ok(Pair { key: row[self.key].into(), value: value.into(), ttl: None })
+    }
+
+    /// Returns a phrase such as `column 'price'`, or `column 2` if there is no header.
+    fn describe(&self, index: usize) -> String {
+        match self.header_line {
+            Some(_) => format!("column '{}'", escape::abbreviated(self.names[index].as_bytes())),
+            None => format!("column {}", index + 1),
+        }
     }
 }
 
@@ -208,16 +231,18 @@ fn find_column(names: &[String], wanted: &str) -> Result<usize, FileProblem> {
     })
 }
 
-impl LineFeed {
-    fn new(input: Input) -> LineFeed {
-        LineFeed { input, taken: 0, row: None, problem: None }
+impl LineSource {
+    fn new(input: Input) -> LineSource {
+        LineSource { input, position: 0, row: None, problem: None }
     }
 
-    /// Returns the comma or semicolon that ends the first cell. The parser still gets that row.
+    /// Returns the comma or semicolon that ends the first cell. The lines that were read for this
+    /// stay in `input.line`, so the parser still gets the first row.
     fn detect_delimiter(&mut self) -> Result<u8, FileProblem> {
-        self.advance()?;
+        // Skip blank lines until a row begins. `input.line` is empty only at the end of the file.
+        self.next_line()?;
         while self.row.is_none() && !self.input.line.is_empty() {
-            self.advance()?;
+            self.next_line()?;
         }
         let line = &self.input.line;
         let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
@@ -228,41 +253,52 @@ impl LineFeed {
             self.input.line.clear();
             return Ok(delimiter);
         }
-        if !line.starts_with(b"\"") {
-            return Ok(first_delimiter(line));
-        }
 
-        // A quoted cell may contain both delimiters, and span lines.
-        let mut lines = Vec::new();
-        let mut is_quoted = false;
-        loop {
-            lines.extend_from_slice(&self.input.line);
-            for &byte in &self.input.line {
-                if byte == b'"' {
-                    is_quoted = !is_quoted;
-                } else if !is_quoted && b",;\n".contains(&byte) {
-                    self.input.line = lines;
-                    return Ok(if byte == b';' { b';' } else { b',' });
-                }
-            }
-            self.advance()?;
+        if line.starts_with(b"\"") {
+            self.delimiter_after_quoted_cell()
+        } else {
+            Ok(first_delimiter(line))
         }
     }
 
-    fn advance(&mut self) -> Result<(), FileProblem> {
-        self.taken = 0;
-        let has_line = self.input.advance()?;
-        let Input { line, number, max_line, .. } = &mut self.input;
-        match &mut self.row {
-            Some(row) if has_line && row.bytes.len() <= *max_line => {
-                row.bytes.extend_from_slice(line)
+    /// Returns the delimiter after a quoted first cell, which may contain both delimiters and span
+    /// lines. Returns a comma if the row has no other cell.
+    fn delimiter_after_quoted_cell(&mut self) -> Result<u8, FileProblem> {
+        let mut lines_read = Vec::new();
+        let mut in_quotes = false;
+        loop {
+            lines_read.extend_from_slice(&self.input.line);
+            for &byte in &self.input.line {
+                if byte == b'"' {
+                    in_quotes = !in_quotes;
+                } else if !in_quotes && b",;\n".contains(&byte) {
+                    // The parser has not seen any of these lines yet.
+                    self.input.line = lines_read;
+                    return Ok(if byte == b';' { b';' } else { b',' });
+                }
             }
-            Some(row) => return Err(bad_line(row.first_line, "has a quote that is not closed")),
-            // The parser skips empty lines.
-            None if line.iter().all(|byte| b"\r\n".contains(byte)) => {}
-            None => self.row = Some(RawRow { first_line: *number, bytes: line.clone() }),
+            // This fails at the end of the file, because the quote is still open.
+            self.next_line()?;
         }
-        // Otherwise the parser could not tell that the last row has ended.
+    }
+
+    /// Reads the next line into `input.line`, and adds it to the current row or begins a new one.
+    fn next_line(&mut self) -> Result<(), FileProblem> {
+        self.position = 0;
+        let has_line = self.input.advance()?;
+        let line = &mut self.input.line;
+
+        if let Some(row) = &mut self.row {
+            // A row continues on the next line only inside quotes.
+            if !has_line || row.bytes.len() > self.input.max_line {
+                return Err(bad_line(row.first_line, "has a quote that is not closed"));
+            }
+            row.bytes.extend_from_slice(line);
+        } else if !is_blank(line) {
+            self.row = Some(RawRow { first_line: self.input.line_number, bytes: line.clone() });
+        }
+
+        // Without a line end, the parser could not tell that the last row is complete.
         if has_line && !line.ends_with(b"\n") {
             line.push(b'\n');
         }
@@ -270,45 +306,65 @@ impl LineFeed {
     }
 }
 
-impl Read for LineFeed {
+impl Read for LineSource {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.taken == self.input.line.len()
-            && let Err(problem) = self.advance()
-        {
+        let is_line_consumed = self.position == self.input.line.len();
+        if is_line_consumed && let Err(problem) = self.next_line() {
             self.problem = Some(problem);
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let count = (&self.input.line[self.taken..]).read(buffer)?;
-        self.taken += count;
+
+        let mut rest_of_line = &self.input.line[self.position..];
+        let count = rest_of_line.read(buffer)?;
+        self.position += count;
         Ok(count)
     }
+}
+
+/// Returns true for a line that the parser skips.
+fn is_blank(line: &[u8]) -> bool {
+    line.iter().all(|byte| matches!(byte, b'\r' | b'\n'))
 }
 
 /// Returns the first comma or semicolon of a line. Prefers one without a space after it, because
 /// Excel does not quote the comma in `Name, first name;Age`.
 fn first_delimiter(line: &[u8]) -> u8 {
-    let mut candidates = line.windows(2).filter(|pair| b",;".contains(&pair[0]));
-    let unspaced = candidates.clone().find(|pair| pair[1] != b' ');
-    unspaced.or(candidates.next()).map_or(b',', |pair| pair[0])
+    let mut first_with_space = None;
+    for pair in line.windows(2) {
+        match *pair {
+            [delimiter @ (b',' | b';'), b' '] => {
+                first_with_space.get_or_insert(delimiter);
+            }
+            [delimiter @ (b',' | b';'), _] => return delimiter,
+            _ => {}
+        }
+    }
+    first_with_space.unwrap_or(b',')
 }
 
 /// Checks the parsed cells against the raw text, because a stray quote makes the parser silently
 /// merge rows.
-fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), FileProblem> {
-    let mut rest =
-        if line == 1 { written.strip_prefix('\u{feff}').unwrap_or(written) } else { written };
+fn check_quotes(row: &StringRecord, raw: &str, line: u64) -> Result<(), FileProblem> {
+    let mut rest = raw;
+    if line == 1 {
+        rest = rest.strip_prefix('\u{feff}').unwrap_or(rest);
+    }
+
+    // Encode each cell again, and expect it at the start of the remaining text.
     for cell in row {
-        let cell = if rest.starts_with('"') {
+        let encoded = if rest.starts_with('"') {
             &format!("\"{}\"", cell.replace('"', "\"\""))
         } else {
             cell
         };
-        let after = rest
-            .strip_prefix(cell)
-            .ok_or_else(|| bad_line(line, "has text after a closing quote"))?;
-        // A delimiter or the line end follows.
-        rest = after.get(1..).unwrap_or_default();
+        let Some(after_cell) = rest.strip_prefix(encoded) else {
+            return Err(bad_line(line, "has text after a closing quote"));
+        };
+        // Skip the delimiter or the line end. The last line of a file may have neither.
+        rest = after_cell.get(1..).unwrap_or_default();
     }
+
+    // If text is left over, the parser has ended the row at a lone CR.
     if rest.trim_matches(['\r', '\n']).is_empty() {
         return Ok(());
     }
@@ -318,6 +374,7 @@ fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), File
     })
 }
 
+/// Formats a key and a value as one row, quoted where needed.
 pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
     let mut row = Vec::new();
     // Writing to memory cannot fail, and dropping the writer flushes it.

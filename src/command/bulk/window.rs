@@ -17,16 +17,17 @@ use crate::command::{CommandBackend, Hints};
 pub(super) struct PutWindow<B: Backend> {
     /// The oldest first.
     in_flight: VecDeque<PendingPut<B>>,
-    /// Puts buffered for the next batch. A backend uses either this or `in_flight`.
+    /// The puts for the next batch, each with its number. A backend uses this or `in_flight`.
     batch: Vec<(u64, KeyRequest)>,
-    keys: HashSet<Key, ByToken<0>>,
+    /// The keys of the puts in `in_flight` or `batch`.
+    pending_keys: HashSet<Key, ByToken<0>>,
     /// The total value size of pending puts.
-    bytes: usize,
+    pending_bytes: usize,
     /// The number of acknowledged puts.
-    pub count: u64,
+    pub acknowledged: u64,
     /// Hashes of the acknowledged keys, to save memory. Collisions are negligible at 128 bits.
     written: BTreeSet<u128>,
-    /// The acknowledged puts that have a TTL.
+    /// The number of acknowledged puts that have a TTL.
     pub ttls: u64,
     /// The time during which a put was in flight.
     pub took: Duration,
@@ -52,9 +53,9 @@ impl<B: CommandBackend> PutWindow<B> {
         PutWindow {
             in_flight: VecDeque::new(),
             batch: Vec::new(),
-            keys: HashSet::default(),
-            bytes: 0,
-            count: 0,
+            pending_keys: HashSet::default(),
+            pending_bytes: 0,
+            acknowledged: 0,
             written: BTreeSet::new(),
             ttls: 0,
             took: Duration::ZERO,
@@ -83,7 +84,7 @@ impl<B: CommandBackend> PutWindow<B> {
         }
 
         // Serialise puts to the same key, so that the later line wins.
-        while self.keys.contains(&request.key) {
+        while self.pending_keys.contains(&request.key) {
             self.wait_for_oldest(backend)?;
         }
 
@@ -94,11 +95,11 @@ impl<B: CommandBackend> PutWindow<B> {
         };
         let bytes = value.len();
         let has_ttl = options.ttl.is_some();
-        self.bytes += bytes;
-        self.keys.insert(key.clone());
+        self.pending_bytes += bytes;
+        self.pending_keys.insert(key.clone());
         self.in_flight.push_back(PendingPut { number, key, bytes, has_ttl, pending });
 
-        while self.in_flight.len() >= backend.max_batch() || self.bytes >= MAX_BYTES {
+        while self.in_flight.len() >= backend.max_batch() || self.pending_bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
         }
         Ok(())
@@ -133,32 +134,39 @@ impl<B: CommandBackend> PutWindow<B> {
         bytes: usize,
     ) -> Result<(), FailedPut> {
         // Flush on a repeated key, or to stay within the store's request size limit.
-        if self.keys.contains(&put.key) || self.bytes + bytes > MAX_BYTES {
+        if self.pending_keys.contains(&put.key) || self.pending_bytes + bytes > MAX_BYTES {
             self.send_batch(backend)?;
         }
-        self.bytes += bytes;
-        self.keys.insert(put.key.clone());
+        self.pending_bytes += bytes;
+        self.pending_keys.insert(put.key.clone());
         self.batch.push((number, put));
-        if self.batch.len() >= backend.max_batch() { self.send_batch(backend) } else { Ok(()) }
+
+        if self.batch.len() >= backend.max_batch() {
+            self.send_batch(backend)?;
+        }
+        Ok(())
     }
 
     fn send_batch(&mut self, backend: &mut B) -> Result<(), FailedPut> {
         if self.batch.is_empty() {
             return Ok(());
         }
-        self.bytes = 0;
-        self.keys.clear();
+        self.pending_bytes = 0;
+        self.pending_keys.clear();
 
         let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
         let puts: Vec<_> =
             batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())).collect();
         let replies = backend.call_batch(batch);
 
+        // The whole batch was sent, so puts after the first failure may have taken effect too.
         let last_sent = match replies.iter().rposition(may_have_written) {
             Some(index) => numbers[index],
             None => 0,
         };
-        for (((key, has_ttl), number), reply) in puts.iter().zip(numbers).zip(replies) {
+        for (index, reply) in replies.into_iter().enumerate() {
+            let number = numbers[index];
+            let (key, has_ttl) = &puts[index];
             match reply {
                 Ok(report) => self.acknowledge(key, *has_ttl, report.into_written().took.into()),
                 Err(error) => {
@@ -172,17 +180,18 @@ impl<B: CommandBackend> PutWindow<B> {
 
     fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Duration) {
         self.took += took;
-        self.count += 1;
+        self.acknowledged += 1;
         self.written.insert(xxh3_128(key.bytes()));
         if has_ttl {
             self.ttls += 1;
         }
     }
 
+    /// Waits for the oldest put. If it fails, waits for all others too, and ignores their results.
     fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
         let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
-        self.bytes -= oldest.bytes;
-        self.keys.remove(&oldest.key);
+        self.pending_bytes -= oldest.bytes;
+        self.pending_keys.remove(&oldest.key);
 
         let before = virtual_time(backend);
         match backend.wait_for(oldest.pending) {
@@ -199,7 +208,7 @@ impl<B: CommandBackend> PutWindow<B> {
                     None => number,
                 };
 
-                self.keys.clear();
+                self.pending_keys.clear();
                 for put in self.in_flight.drain(..) {
                     // The backend retains each reply until it is collected.
                     drop(backend.wait_for(put.pending));

@@ -43,18 +43,20 @@ impl Args {
             arguments: VecDeque::new(),
             flags: Vec::new(),
         };
+
         let mut words = words.into_iter();
         let mut flags_may_follow = true;
         while let Some(Word { bytes, quoted }) = words.next() {
             let may_be_flag = flags_may_follow && !quoted && bytes.starts_with(b"-");
             if may_be_flag && bytes == b"--" {
+                // All words after `--` are arguments.
                 flags_may_follow = false;
             } else if may_be_flag && let Some(flag) = args.find_flag(&bytes)? {
-                let inline = bytes.splitn(2, |byte| *byte == b'=').nth(1);
-                args.add_flag(flag, inline, &mut words)?;
+                let inline_value = bytes.splitn(2, |byte| *byte == b'=').nth(1);
+                args.add_flag(flag, inline_value, &mut words)?;
             } else {
-                let place = spec.place(args.arguments.len());
-                let Some(next) = spec.arguments.get(place) else { return Err(args.extra(&bytes)) };
+                let index = spec.argument_index(args.arguments.len());
+                let Some(next) = spec.arguments.get(index) else { return Err(args.extra(&bytes)) };
                 let argument = args.check(bytes, next.kind)?;
                 args.arguments.push_back(argument);
             }
@@ -100,27 +102,23 @@ impl Args {
         })
     }
 
-    /// Adds a flag. Its value is `inline` (`--ttl=5s`), or else the next word of `rest`.
+    /// Adds a flag. Its value is `inline_value` (`--ttl=5s`), or else the next word of `rest`.
     fn add_flag(
         &mut self,
         flag: &Flag,
-        inline: Option<&[u8]>,
+        inline_value: Option<&[u8]>,
         rest: &mut IntoIter<Word>,
     ) -> Result<(), UsageError> {
-        let value = match flag.value {
-            None if inline.is_some() => return Err(self.bad_flag(flag.name, "takes no value")),
-            None => Vec::new(),
-            Some(value) => {
-                let bytes = if let Some(inline) = inline {
-                    inline.to_vec()
-                } else if let Some(word) = rest.next() {
-                    word.bytes
-                } else {
-                    return Err(self.bad_flag(flag.name, "needs a value"));
-                };
-                self.check(bytes, value.kind)?
+        let value = match (flag.value, inline_value) {
+            (None, None) => Vec::new(),
+            (None, Some(_)) => return Err(self.bad_flag(flag.name, "takes no value")),
+            (Some(expected), Some(bytes)) => self.check(bytes.to_vec(), expected.kind)?,
+            (Some(expected), None) => {
+                let word = rest.next().ok_or_else(|| self.bad_flag(flag.name, "needs a value"))?;
+                self.check(word.bytes, expected.kind)?
             }
         };
+
         if self.has(flag.name) {
             return Err(self.bad_flag(flag.name, "was given twice"));
         }
@@ -128,7 +126,8 @@ impl Args {
         Ok(())
     }
 
-    /// Checks that `word` is of this kind, and returns its normal spelling.
+    /// Checks that `word` is of this kind, and returns its normal spelling. Records the files that
+    /// it names.
     fn check(&mut self, word: Vec<u8>, kind: ArgKind) -> Result<Vec<u8>, UsageError> {
         let text = match kind {
             ArgKind::Key | ArgKind::Value | ArgKind::NodeOrKey => return Ok(word),
@@ -137,9 +136,9 @@ impl Args {
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
 
-        let named = kind.files(&text);
+        let files = kind.files(&text);
         // Only keys and values can be piped.
-        if named.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
+        if files.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
             let expected = "a file name (only `load` and `dump` take `-`)";
             return Err(UsageError::BadArgument {
                 command: self.spec.name,
@@ -149,13 +148,14 @@ impl Args {
             });
         }
         // In a pasted Windows path such as "data\new.tsv", `\n` becomes a line feed.
-        if !named.is_empty() && text.contains(['\n', '\r', '\t', '\x08', '\x07']) {
+        if !files.is_empty() && text.contains(['\n', '\r', '\t', '\x08', '\x07']) {
             return Err(UsageError::EscapeInPath { typed: escape::abbreviated(&word) });
         }
-        self.files.extend(named);
+        self.files.extend(files);
         Ok(text.into_bytes())
     }
 
+    /// Takes the next argument, if there is one.
     pub(super) fn optional_bytes(&mut self) -> Option<Vec<u8>> {
         self.arguments.pop_front()
     }
@@ -205,8 +205,14 @@ impl Args {
         self.flag(name, |text| Some(text.to_owned()))
     }
 
+    /// Returns true if the flag was given.
     pub(super) fn has(&self, name: &str) -> bool {
         self.flags.iter().any(|(flag, _)| *flag == name)
+    }
+
+    /// Returns the first of `flags` that was given.
+    pub(super) fn first_given(&self, flags: &[&'static str]) -> Option<&'static str> {
+        flags.iter().copied().find(|flag| self.has(flag))
     }
 
     pub(super) fn weight(&self) -> f64 {
@@ -229,21 +235,21 @@ impl Args {
 
     /// Returns the condition of `--if`, `--if-absent` or `--if-version`.
     pub(super) fn condition(&self) -> Result<Option<Condition>, UsageError> {
-        let mut given = Vec::new();
+        let mut conditions = Vec::new();
         if let Some(old) = self.flag_bytes("--if") {
-            given.push(("--if", Condition::Value(old.into())));
+            conditions.push(("--if", Condition::Value(old.into())));
         }
         if self.has("--if-absent") {
-            given.push(("--if-absent", Condition::Absent));
+            conditions.push(("--if-absent", Condition::Absent));
         }
         if let Some(version) = self.flag("--if-version", |text| text.parse().ok()) {
-            given.push(("--if-version", Condition::Version(version)));
+            conditions.push(("--if-version", Condition::Version(version)));
         }
 
-        if let Some((second, _)) = given.get(1) {
+        if let Some((second, _)) = conditions.get(1) {
             return Err(self.bad_flag(second, "cannot be used with another condition"));
         }
-        Ok(given.pop().map(|(_, condition)| condition))
+        Ok(conditions.pop().map(|(_, condition)| condition))
     }
 
     /// Returns the command that writes `value` to `key`, or deletes the key, under the condition
@@ -254,15 +260,18 @@ impl Args {
         value: Option<Vec<u8>>,
     ) -> Result<Command, UsageError> {
         let options = self.request();
-        Ok(Command::Data(match (self.condition()?, value.map(Into::into)) {
-            (Some(condition), value) => {
-                DataCommand::Change { key, change: KeyChange::Write { value, condition }, options }
-            }
-            (None, Some(value)) => DataCommand::Put { key, value, options },
-            (None, None) => DataCommand::Delete { key, options },
-        }))
+        let value = value.map(Into::into);
+        let command = if let Some(condition) = self.condition()? {
+            DataCommand::Change { key, change: KeyChange::Write { value, condition }, options }
+        } else if let Some(value) = value {
+            DataCommand::Put { key, value, options }
+        } else {
+            DataCommand::Delete { key, options }
+        };
+        Ok(Command::Data(command))
     }
 
+    /// Returns the error for a missing argument.
     pub(super) fn missing(&self, name: &'static str) -> UsageError {
         UsageError::MissingArgument {
             command: self.spec.name,
@@ -272,6 +281,7 @@ impl Args {
         }
     }
 
+    /// Returns the error for an argument that the command does not take.
     pub(super) fn extra(&self, word: &[u8]) -> UsageError {
         UsageError::ExtraArgument {
             command: self.spec.name,
@@ -280,6 +290,7 @@ impl Args {
         }
     }
 
+    /// Returns the error for a word that is not of this kind.
     pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
         let typed = escape::abbreviated(word);
         match kind {

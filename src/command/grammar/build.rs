@@ -31,23 +31,28 @@ pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
 
 pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
     let is_addnode = args.text()? == "addnode";
-    let ids = args.texts();
-    match &ids[..] {
-        [id] if is_addnode => Ok(Command::Operator(OperatorCommand::PlanAddNode {
-            id: id.clone(),
-            weight: args.weight(),
-            zone: args.zone(),
-        })),
-        [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument {
+    let names = args.texts();
+
+    if !is_addnode {
+        if let Some(flag) = args.first_given(&[WEIGHT.name, ZONE.name]) {
+            return Err(args.bad_flag(flag, "applies only to `addnode`"));
+        }
+        return Ok(Command::Operator(OperatorCommand::PlanRemoveNode { names }));
+    }
+
+    // The specification requires one name, and allows more only for the sake of `removenode`.
+    if let Some(extra) = names.get(1) {
+        return Err(UsageError::ExtraArgument {
             command: args.spec.name,
             usage: args.spec.usage(),
             typed: extra.clone(),
-        }),
-        _ if let Some(flag) = [WEIGHT, ZONE].iter().find(|flag| args.has(flag.name)) => {
-            Err(args.bad_flag(flag.name, "applies only to `addnode`"))
-        }
-        _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
+        });
     }
+    Ok(Command::Operator(OperatorCommand::PlanAddNode {
+        name: names[0].clone(),
+        weight: args.weight(),
+        zone: args.zone(),
+    }))
 }
 
 pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
@@ -57,9 +62,9 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
     let options = args.request();
     let verbose = args.has(VERBOSE.name);
     if operation != "put"
-        && let Some(flag) = [TTL, IF, IF_ABSENT, IF_VERSION].iter().find(|flag| args.has(flag.name))
+        && let Some(flag) = args.first_given(&[TTL.name, IF.name, IF_ABSENT.name, IF_VERSION.name])
     {
-        return Err(args.bad_flag(flag.name, "applies only to `put`"));
+        return Err(args.bad_flag(flag, "applies only to `put`"));
     }
 
     // The name of a transaction takes the place of the key, and is optional.
@@ -120,14 +125,15 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     };
     let ycsb =
         args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
-    let given = |flags: [&'static str; 2]| flags.into_iter().find(|flag| args.has(flag));
+
+    // Reject flags that conflict, or that would have no effect.
     if ycsb.is_some()
-        && let Some(flag) = given(["--mix", "--zipf"])
+        && let Some(flag) = args.first_given(&["--mix", "--zipf"])
     {
         return Err(args.bad_flag(flag, "cannot be used with `--workload`"));
     }
     if !args.has("--retries")
-        && let Some(flag) = given(["--backoff", "--retry-budget"])
+        && let Some(flag) = args.first_given(&["--backoff", "--retry-budget"])
     {
         return Err(args.bad_flag(flag, "needs `--retries`"));
     }
@@ -135,25 +141,25 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
         return Err(args.bad_flag("--every", "needs `--for` with this workload"));
     }
 
-    let usual = match ycsb {
+    let defaults = match ycsb {
         Some(ycsb) => ClientsOptions::from_ycsb(load, ycsb),
         None => ClientsOptions::new(load),
     };
     let size =
         |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     Ok(Command::Time(TimeCommand::Clients(ClientsOptions {
-        reads: args.flag("--mix", units::mix).unwrap_or(usual.reads),
+        reads: args.flag("--mix", units::mix).unwrap_or(defaults.reads),
         level: args.request().level,
-        duration: args.flag("--for", units::duration).unwrap_or(usual.duration),
-        keys: args.flag("--keys", whole_number).unwrap_or(usual.keys),
+        duration: args.flag("--for", units::duration).unwrap_or(defaults.duration),
+        keys: args.flag("--keys", whole_number).unwrap_or(defaults.keys),
         limits_keys: args.has("--keys"),
-        zipf: args.flag("--zipf", units::exponent).unwrap_or(usual.zipf),
-        value_size: args.flag("--value-size", size).unwrap_or(usual.value_size),
-        retries: args.flag("--retries", count).unwrap_or(usual.retries),
-        backoff: args.flag("--backoff", units::duration).unwrap_or(usual.backoff),
+        zipf: args.flag("--zipf", units::exponent).unwrap_or(defaults.zipf),
+        value_size: args.flag("--value-size", size).unwrap_or(defaults.value_size),
+        retries: args.flag("--retries", count).unwrap_or(defaults.retries),
+        backoff: args.flag("--backoff", units::duration).unwrap_or(defaults.backoff),
         retry_budget: args.flag("--retry-budget", units::percent).map(|percent| percent / 100.0),
         every: args.flag("--every", units::duration),
-        ..usual
+        ..defaults
     })))
 }
 

@@ -122,7 +122,7 @@ pub enum InspectCommand {
     /// `where KEY`
     Where { key: Vec<u8>, verbose: bool },
     /// `keys NODE`
-    KeysOn { node: String },
+    KeysOn { name: String },
     /// `nodes`
     Nodes,
     /// `show`
@@ -147,20 +147,20 @@ pub enum InspectCommand {
 #[derive(Clone, Debug)]
 pub enum OperatorCommand {
     /// `addnode ID [--weight W] [--zone Z] [--via NODE]`. An ordinary node has weight 1.
-    AddNode { id: String, weight: f64, zone: Option<Zone>, via: Option<String> },
+    AddNode { name: String, weight: f64, zone: Option<Zone>, via: Option<String> },
     /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from
     /// the survivors.
-    RemoveNode { ids: Vec<String>, force: bool },
+    RemoveNode { names: Vec<String>, force: bool },
     /// `plan addnode ID [--weight W] [--zone Z]`
-    PlanAddNode { id: String, weight: f64, zone: Option<Zone> },
+    PlanAddNode { name: String, weight: f64, zone: Option<Zone> },
     /// `plan removenode ID ..`
-    PlanRemoveNode { ids: Vec<String> },
+    PlanRemoveNode { names: Vec<String> },
     /// `repair`
     Repair,
     /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     ClearData { confirmed: bool },
     /// `restart ID`
-    Restart { id: String },
+    Restart { name: String },
     /// `consistency [L] [--read L] [--write L]`: sets the default levels.
     Consistency { read: Option<Level>, write: Option<Level> },
 }
@@ -169,11 +169,11 @@ pub enum OperatorCommand {
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
     /// `kill ID [--at STAGE] [--power-loss]`
-    Kill { id: String, at: Option<KillStage>, power_loss: bool },
+    Kill { name: String, at: Option<KillStage>, power_loss: bool },
     /// `pause ID`
-    Pause { id: String },
+    Pause { name: String },
     /// `resume ID`
-    Resume { id: String },
+    Resume { name: String },
     /// `partition A,B | C`, or one way: `partition A -> B`. A single side is cut off from all other
     /// nodes.
     Partition { sides: Vec<Vec<String>>, is_one_way: bool },
@@ -186,11 +186,11 @@ pub enum FaultCommand {
     /// `latency SPEC`
     Latency { spec: String },
     /// `slow ID Nx`
-    Slow { id: String, factor: f64 },
+    Slow { name: String, factor: f64 },
     /// `skew ID +D`. The clock is `us` microseconds ahead.
-    Skew { id: String, us: i64 },
+    Skew { name: String, us: i64 },
     /// `disk ID full|slow|failing|ok`. The fault is `None` for `ok`.
-    Disk { id: String, fault: Option<DiskFault> },
+    Disk { name: String, fault: Option<DiskFault> },
 }
 
 /// A command that moves virtual time, or looks at what happens in it.
@@ -215,13 +215,13 @@ pub enum TimeCommand {
     /// `clock`
     Clock,
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
-    Events { limit: usize, node: Option<String>, kind: Option<String> },
+    Events { limit: usize, name: Option<String>, kind: Option<String> },
     /// `log NODE [N]`: the last `limit` records.
-    Log { node: String, limit: usize, all: bool },
+    Log { name: String, limit: usize, all: bool },
     /// `cache NODE [N]`: the `limit` most recently used values.
-    Cache { node: String, limit: usize },
-    /// `check [--all]`. If `lists` is set, prints every invariant.
-    Check { lists: bool },
+    Cache { name: String, limit: usize },
+    /// `check [--all]`. If `lists_all` is set, prints every invariant.
+    Check { lists_all: bool },
     /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the
     /// second word.
     Explain {
@@ -290,76 +290,15 @@ impl Command {
     /// Roles such as `@leader` are resolved only in these names, so groups that name nodes are
     /// matched exhaustively.
     pub(crate) fn nodes_mut(&mut self) -> Vec<&mut String> {
-        use {
-            BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I,
-            OperatorCommand as O,
-        };
-        use {TimeCommand as T, TransactionCommand as X};
         match self {
-            Command::Data(
-                D::Put { options, .. }
-                | D::Get { options, .. }
-                | D::Delete { options, .. }
-                | D::Change { options, .. }
-                | D::Exists { options, .. }
-                | D::PutMany { options, .. }
-                | D::GetMany { options, .. },
-            )
-            | Command::Bulk(
-                B::Fill { options, .. } | B::Load { options, .. } | B::Dump { options, .. },
-            )
-            | Command::Transaction(X::Commit { options, .. } | X::Explain { options, .. })
-            | Command::Time(T::Explain { options, .. }) => options.via.iter_mut().collect(),
-
-            Command::Inspect(I::KeysOn { node: id })
-            | Command::Time(T::Log { node: id, .. } | T::Cache { node: id, .. })
-            | Command::Operator(O::Restart { id })
-            | Command::Fault(F::Kill { id, .. } | F::Pause { id } | F::Resume { id })
-            | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => {
-                vec![id]
-            }
-
-            Command::Inspect(I::Members { seen_by: node })
-            | Command::Operator(O::AddNode { via: node, .. })
-            | Command::Time(T::Events { node, .. }) => node.iter_mut().collect(),
-
-            Command::Operator(O::RemoveNode { ids, .. } | O::PlanRemoveNode { ids }) => {
-                ids.iter_mut().collect()
-            }
-            Command::Fault(F::Partition { sides, .. }) => sides.iter_mut().flatten().collect(),
-
-            Command::Bulk(B::Keys | B::Count)
-            | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. })
-            | Command::Inspect(
-                I::Where { .. }
-                | I::Nodes
-                | I::Show
-                | I::ShowNamed { .. }
-                | I::Stats
-                | I::Ring { .. },
-            )
-            | Command::Inspect(I::Leader | I::Metrics | I::Balance(_))
-            | Command::Operator(
-                O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. },
-            )
-            | Command::Fault(
-                F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. },
-            )
-            | Command::Time(
-                T::Advance { .. }
-                | T::WaitFailover
-                | T::Step { .. }
-                | T::GoTo { .. }
-                | T::Clients(_),
-            )
-            | Command::Time(
-                T::Clock
-                | T::Check { .. }
-                | T::StopClients
-                | T::ShowSettings { .. }
-                | T::Configure(_),
-            )
-            | Command::Session(_) => Vec::new(),
+            Command::Data(command) => command.options_mut().via.iter_mut().collect(),
+            Command::Bulk(command) => command.nodes_mut(),
+            Command::Transaction(command) => command.nodes_mut(),
+            Command::Inspect(command) => command.nodes_mut(),
+            Command::Operator(command) => command.nodes_mut(),
+            Command::Fault(command) => command.nodes_mut(),
+            Command::Time(command) => command.nodes_mut(),
+            Command::Session(_) => Vec::new(),
         }
     }
 
@@ -391,21 +330,23 @@ impl Command {
 
     /// Returns true for a command that makes sense only for a person at a terminal.
     pub(crate) fn needs_terminal(&self) -> bool {
-        use SessionCommand as S;
         let Command::Session(command) = self else { return false };
         match command {
-            S::ClearScreen
-            | S::Timing { .. }
-            | S::History { .. }
-            | S::Exit
-            | S::Demo { .. }
-            | S::Benchmark { .. } => true,
-            S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory => false,
-            S::Save { .. }
-            | S::Source { .. }
-            | S::Lesson { .. }
-            | S::Redo { .. }
-            | S::Reset { .. } => false,
+            SessionCommand::ClearScreen
+            | SessionCommand::Timing { .. }
+            | SessionCommand::History { .. }
+            | SessionCommand::Exit
+            | SessionCommand::Demo { .. }
+            | SessionCommand::Benchmark { .. } => true,
+            SessionCommand::Help { .. }
+            | SessionCommand::Back { .. }
+            | SessionCommand::Replay { .. }
+            | SessionCommand::CheckHistory
+            | SessionCommand::Save { .. }
+            | SessionCommand::Source { .. }
+            | SessionCommand::Lesson { .. }
+            | SessionCommand::Redo { .. }
+            | SessionCommand::Reset { .. } => false,
         }
     }
 }
@@ -420,6 +361,112 @@ impl DataCommand {
             | Self::Exists { key, .. } => vec![key],
             Self::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
             Self::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
+        }
+    }
+
+    fn options_mut(&mut self) -> &mut RequestOptions {
+        match self {
+            Self::Put { options, .. }
+            | Self::Get { options, .. }
+            | Self::Delete { options, .. }
+            | Self::Change { options, .. }
+            | Self::Exists { options, .. }
+            | Self::PutMany { options, .. }
+            | Self::GetMany { options, .. } => options,
+        }
+    }
+}
+
+impl BulkCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Fill { options, .. }
+            | Self::Load { options, .. }
+            | Self::Dump { options, .. } => options.via.iter_mut().collect(),
+            Self::Keys | Self::Count => Vec::new(),
+        }
+    }
+}
+
+impl TransactionCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Commit { options, .. } | Self::Explain { options, .. } => {
+                options.via.iter_mut().collect()
+            }
+            Self::Begin { .. } | Self::Switch { .. } | Self::Abort { .. } => Vec::new(),
+        }
+    }
+}
+
+impl InspectCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::KeysOn { name } => vec![name],
+            Self::Members { seen_by } => seen_by.iter_mut().collect(),
+            Self::Where { .. }
+            | Self::Nodes
+            | Self::Show
+            | Self::ShowNamed { .. }
+            | Self::Stats
+            | Self::Ring { .. }
+            | Self::Balance(_)
+            | Self::Leader
+            | Self::Metrics => Vec::new(),
+        }
+    }
+}
+
+impl OperatorCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::AddNode { via, .. } => via.iter_mut().collect(),
+            Self::RemoveNode { names, .. } | Self::PlanRemoveNode { names } => {
+                names.iter_mut().collect()
+            }
+            Self::Restart { name } => vec![name],
+            Self::PlanAddNode { .. }
+            | Self::Repair
+            | Self::ClearData { .. }
+            | Self::Consistency { .. } => Vec::new(),
+        }
+    }
+}
+
+impl FaultCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Kill { name, .. }
+            | Self::Pause { name }
+            | Self::Resume { name }
+            | Self::Slow { name, .. }
+            | Self::Skew { name, .. }
+            | Self::Disk { name, .. } => vec![name],
+            Self::Partition { sides, .. } => sides.iter_mut().flatten().collect(),
+            Self::Heal { .. }
+            | Self::Drop { .. }
+            | Self::Duplicate { .. }
+            | Self::Latency { .. } => Vec::new(),
+        }
+    }
+}
+
+impl TimeCommand {
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Explain { options, .. } => options.via.iter_mut().collect(),
+            Self::Log { name, .. } | Self::Cache { name, .. } => vec![name],
+            Self::Events { name, .. } => name.iter_mut().collect(),
+            Self::Advance { .. }
+            | Self::WaitFailover
+            | Self::Step { .. }
+            | Self::GoTo { .. }
+            | Self::Clients(_)
+            | Self::StopClients
+            | Self::ShowSettings { .. }
+            | Self::Configure(_)
+            | Self::Clock
+            | Self::Check { .. } => Vec::new(),
         }
     }
 }

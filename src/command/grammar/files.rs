@@ -14,14 +14,17 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
         value: args.flag_text("--value"),
         no_header: args.has("--no-header"),
     };
-    let ignored: &[_] = match layout.format.or(FileFormat::from_path(&path)) {
+
+    // Reject the flags that this format would ignore.
+    let unsupported_flags: &[_] = match layout.format.or(FileFormat::from_path(&path)) {
         None => &["--key", "--value", "--no-header"],
         Some(FileFormat::JsonLines) => &["--no-header"],
         Some(FileFormat::Csv | FileFormat::Tsv) => &[],
     };
-    if let Some(flag) = ignored.iter().find(|flag| args.has(flag)) {
+    if let Some(flag) = args.first_given(unsupported_flags) {
         return Err(args.bad_flag(flag, "needs a format with columns, such as `--as tsv`"));
     }
+
     Ok(Command::Bulk(BulkCommand::Load {
         path,
         layout,

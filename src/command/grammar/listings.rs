@@ -5,25 +5,23 @@ use crate::command::UsageError;
 use crate::command::units::count;
 
 pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
-    // In redis-cli, `keys *` lists all keys. No node can have such a name.
-    match args.optional_text().filter(|word| word != "*") {
+    match args.optional_text() {
+        // In redis-cli, `keys *` lists all keys. No node can have such a name.
+        Some(pattern) if pattern == "*" => Ok(Command::Bulk(BulkCommand::Keys)),
         Some(pattern) if pattern.contains(['*', '?']) => Err(UsageError::BadSetting {
             command: "keys",
             problem: "`keys` does not take a pattern".to_owned(),
             hint: "type `keys` to list all keys, or pipe `kvsim -c keys` to `grep`".to_owned(),
         }),
-        Some(node) => Ok(Command::Inspect(InspectCommand::KeysOn { node })),
+        Some(name) => Ok(Command::Inspect(InspectCommand::KeysOn { name })),
         None => Ok(Command::Bulk(BulkCommand::Keys)),
     }
 }
 
 pub(super) fn log(args: &mut Args) -> Result<Command, UsageError> {
-    let node = args.text()?;
+    let name = args.text()?;
     let all = args.has("--all");
-    let limit = args.optional(|text| count(text)?.try_into().ok()).unwrap_or(if all {
-        usize::MAX
-    } else {
-        10
-    });
-    Ok(Command::Time(TimeCommand::Log { node, limit, all }))
+    let default_limit = if all { usize::MAX } else { 10 };
+    let limit = args.optional(|text| count(text)?.try_into().ok()).unwrap_or(default_limit);
+    Ok(Command::Time(TimeCommand::Log { name, limit, all }))
 }

@@ -1,7 +1,8 @@
 //! The table of all commands. Within a group, `help all` lists them in this order.
 //!
 //! Each row starts with the help group, the name, the required capability, the effect on the
-//! cluster, and the arguments.
+//! cluster, and the arguments. It ends with `build`, which makes the command from [`Args`] that
+//! have already been checked against the row. [`Spec`] describes the fields in between.
 
 use kvsim_core::types::KeyChange;
 use kvsim_sim::api::{DiskFault, HealScope, KillStage};
@@ -158,8 +159,10 @@ pub static SPECS: &[Spec] = &[
         .summary("Writes several keys, one after the other. Each succeeds or fails independently.")
         .example("mput apple 1 banana 2 cherry 3")
         .build(|args| {
-            let pairs =
-                std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
+            let mut pairs = Vec::new();
+            while let Some(key) = args.optional_bytes() {
+                pairs.push((key, args.bytes()?));
+            }
             Ok(Command::Data(DataCommand::PutMany { pairs, options: args.request() }))
         }),
     command(Data, "mget", Need::Data, Reads, &[KEY])
@@ -207,13 +210,16 @@ pub static SPECS: &[Spec] = &[
             switch("--yes", "does not ask first (required in scripts)"),
         ])
         .summary("Clears the screen. With `--data`, deletes every key instead.")
-        .build(|args| match (args.has("--data"), args.has("--yes")) {
-            (true, confirmed) => Ok(Command::Operator(OperatorCommand::ClearData { confirmed })),
-            (false, false) => {
-                args.effect = Looks;
-                Ok(Command::Session(SessionCommand::ClearScreen))
+        .build(|args| {
+            let confirmed = args.has("--yes");
+            if args.has("--data") {
+                return Ok(Command::Operator(OperatorCommand::ClearData { confirmed }));
             }
-            (false, true) => Err(args.bad_flag("--yes", "requires `--data`")),
+            if confirmed {
+                return Err(args.bad_flag("--yes", "requires `--data`"));
+            }
+            args.effect = Looks;
+            Ok(Command::Session(SessionCommand::ClearScreen))
         }),
     command(Ring, "addnode", Need::Administration, Writes, &[NEW_NODE])
         .brief("add a node, which takes over its share of the keys")
@@ -232,7 +238,7 @@ pub static SPECS: &[Spec] = &[
         .example("addnode node4")
         .build(|args| {
             Ok(Command::Operator(OperatorCommand::AddNode {
-                id: args.text()?,
+                name: args.text()?,
                 weight: args.weight(),
                 zone: args.zone(),
                 via: args.flag_text("--via"),
@@ -250,13 +256,13 @@ pub static SPECS: &[Spec] = &[
         )
         .example("removenode node3")
         .build(|args| {
-            let ids = args.texts();
+            let names = args.texts();
             let force = args.has("--force");
-            if ids.len() > 1 && !force {
+            if names.len() > 1 && !force {
                 let problem = "is required to remove several nodes at once, which must all be down";
                 return Err(args.bad_flag("--force", problem));
             }
-            Ok(Command::Operator(OperatorCommand::RemoveNode { ids, force }))
+            Ok(Command::Operator(OperatorCommand::RemoveNode { names, force }))
         }),
     command(Ring, "plan", Need::Administration, Looks, &[RING_CHANGE, NEW_NODE])
         .brief("show what adding or removing a node would move")
@@ -345,7 +351,7 @@ pub static SPECS: &[Spec] = &[
         .example("fill 2; mget key1 key2 key1; cache node1")
         .build(|args| {
             Ok(Command::Time(TimeCommand::Cache {
-                node: args.text()?,
+                name: args.text()?,
                 limit: args.optional(count).unwrap_or(10),
             }))
         }),
@@ -430,11 +436,11 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows the latest events (20 by default).")
         .example("advance 1s; events --kind elect")
         .build(|args| {
-            let node = args.flag_text("--node");
+            let name = args.flag_text("--node");
             let kind = args.flag_text("--kind");
             Ok(Command::Time(TimeCommand::Events {
                 limit: args.optional(count).unwrap_or(20),
-                node,
+                name,
                 kind,
             }))
         }),
@@ -457,10 +463,15 @@ pub static SPECS: &[Spec] = &[
              Also counts the conflicts, lost writes and stale reads so far, which violate no \
              invariant. On a real engine it always checks the history.",
         )
-        .build(|args| match (args.has("--all"), args.has("--history")) {
-            (true, true) => Err(args.bad_flag("--all", "cannot be used with `--history`")),
-            (false, true) => Ok(Command::Session(SessionCommand::CheckHistory)),
-            (lists, false) => Ok(Command::Time(TimeCommand::Check { lists })),
+        .build(|args| {
+            let lists_all = args.has("--all");
+            if !args.has("--history") {
+                return Ok(Command::Time(TimeCommand::Check { lists_all }));
+            }
+            if lists_all {
+                return Err(args.bad_flag("--all", "cannot be used with `--history`"));
+            }
+            Ok(Command::Session(SessionCommand::CheckHistory))
         }),
     command(Break, "kill", Need::Faults, Writes, &[NODE])
         .brief("crash a node")
@@ -481,11 +492,11 @@ pub static SPECS: &[Spec] = &[
         )
         .example("kill node2")
         .build(|args| {
-            let id = args.text()?;
+            let name = args.text()?;
             let power_loss = args.has("--power-loss");
             let at = args
-                .flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name));
-            Ok(Command::Fault(FaultCommand::Kill { id, at, power_loss }))
+                .flag("--at", |word| KillStage::ALL.into_iter().find(|stage| stage.name() == word));
+            Ok(Command::Fault(FaultCommand::Kill { name, at, power_loss }))
         }),
     command(Break, "restart", Need::Administration, Writes, &[NODE])
         .brief("start a node again from its log")
@@ -495,7 +506,7 @@ pub static SPECS: &[Spec] = &[
              from its log, which has a record for each write, ring change and vote.",
         )
         .example("kill node2; restart node2")
-        .build(|args| Ok(Command::Operator(OperatorCommand::Restart { id: args.text()? }))),
+        .build(|args| Ok(Command::Operator(OperatorCommand::Restart { name: args.text()? }))),
     command(Break, "pause", Need::Faults, Writes, &[NODE])
         .brief("freeze a node")
         .on_nodes("stop the node's process with `kill -STOP PID` in your shell")
@@ -504,7 +515,7 @@ pub static SPECS: &[Spec] = &[
              `resume`.",
         )
         .example("pause node2")
-        .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
+        .build(|args| Ok(Command::Fault(FaultCommand::Pause { name: args.text()? }))),
     command(Break, "resume", Need::Faults, Writes, &[NODE])
         .brief("resume a paused node")
         .on_nodes("continue the node's process with `kill -CONT PID` in your shell")
@@ -512,7 +523,7 @@ pub static SPECS: &[Spec] = &[
             "Resumes a paused node. It first handles the messages that arrived during the pause.",
         )
         .example("pause node2; resume node2")
-        .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
+        .build(|args| Ok(Command::Fault(FaultCommand::Resume { name: args.text()? }))),
     command(Break, "partition", Need::Faults, Writes, &[required("A,B [| C]", ArgKind::Sides)])
         .brief("cut the network between nodes")
         .repeats(1)
@@ -571,7 +582,7 @@ pub static SPECS: &[Spec] = &[
         .example("slow node2 10x")
         .build(|args| {
             Ok(Command::Fault(FaultCommand::Slow {
-                id: args.text()?,
+                name: args.text()?,
                 factor: args.value(units::factor)?,
             }))
         }),
@@ -587,7 +598,7 @@ pub static SPECS: &[Spec] = &[
         .example("skew node1 +400ms")
         .build(|args| {
             Ok(Command::Fault(FaultCommand::Skew {
-                id: args.text()?,
+                name: args.text()?,
                 us: args.value(units::offset)?,
             }))
         }),
@@ -601,11 +612,11 @@ pub static SPECS: &[Spec] = &[
         )
         .example("disk node1 slow")
         .build(|args| {
-            let id = args.text()?;
+            let name = args.text()?;
             // The word is already validated, so `None` means `ok`.
             let fault =
-                args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
-            Ok(Command::Fault(FaultCommand::Disk { id, fault }))
+                args.optional(|word| DiskFault::ALL.into_iter().find(|fault| fault.name() == word));
+            Ok(Command::Fault(FaultCommand::Disk { name, fault }))
         }),
     command(Time, "advance", Need::Time, Waits, &[required("D", ArgKind::Duration)])
         .brief("let virtual time pass")

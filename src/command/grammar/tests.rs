@@ -63,8 +63,8 @@ fn every_command_parses_with_all_arguments() {
             // Only one node joins at a time; a side follows a separator.
             let more = if matches!(spec.name, "plan" | "partition") { 0 } else { 2 * spec.repeats };
             let mut line = name.to_uppercase();
-            for argument in
-                (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)])
+            for argument in (0..spec.arguments.len() + more)
+                .map(|taken| spec.arguments[spec.argument_index(taken)])
             {
                 line += &format!(" {}", sample(argument.kind));
             }
@@ -169,7 +169,7 @@ fn only_the_last_arguments_repeat() {
 
     assert!(matches!(
         parsed("plan removenode a b c").unwrap().command,
-        Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"]
+        Command::Operator(OperatorCommand::PlanRemoveNode { names }) if names == ["a", "b", "c"]
     ));
     assert!(error("plan removenode").contains("`plan` needs ID"));
     assert!(error("plan addnode a b").contains("`plan` does not take 'b'"));
@@ -184,7 +184,7 @@ fn removing_several_nodes_requires_force() {
     let several = parsed("removenode a --force b").unwrap().command;
     assert!(matches!(
         several,
-        Command::Operator(OperatorCommand::RemoveNode { ids, force: true }) if ids == ["a", "b"]
+        Command::Operator(OperatorCommand::RemoveNode { names, force: true }) if names == ["a", "b"]
     ));
     assert!(parsed("removenode a").is_ok());
     assert!(parsed("removenode a b").unwrap_err().to_string().contains("`--force` is required"));

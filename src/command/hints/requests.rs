@@ -19,24 +19,15 @@ use kvsim_sim::api::{Absence, Error, Obstacles};
 
 use super::{Hints, Target, simulated};
 
+/// The name of each replica that did not serve a request, with the reason.
 type Missing = [(String, Absence)];
 
 impl Hints<'_> {
+    /// Returns the hint for a failed read or write.
     pub(super) fn failed_request(&self, error: &Error) -> String {
         let missing = error.missing();
         match error {
-            Error::NoQuorum { reachable, .. } if missing.is_empty() => {
-                format!("the key has too few replicas, so {}", lower_level(*reachable))
-            }
-            // An update needs a majority at every consistency level.
-            Error::NoQuorum { reachable, .. }
-                if *reachable == 0 || (self.change.is_some() && *reachable <= missing.len()) =>
-            {
-                format!("{}, then try again", self.bring_back(missing))
-            }
-            Error::NoQuorum { reachable, .. } => {
-                format!("{}, or {}", self.bring_back(missing), lower_level(*reachable))
-            }
+            Error::NoQuorum { reachable, .. } => self.no_quorum(*reachable, missing),
             Error::ReadTimeout { acks, .. } if !acks.is_empty() => {
                 format!("{}, or {}", self.bring_back(missing), lower_level(acks.len()))
             }
@@ -48,35 +39,68 @@ impl Hints<'_> {
                     self.bring_back(missing)
                 )
             }
-            Error::DiskFull { nodes } => {
+            Error::DiskFull { nodes: names } => {
                 let missing: Vec<_> =
-                    nodes.iter().map(|node| (node.clone(), Absence::DiskFull)).collect();
+                    names.iter().map(|name| (name.clone(), Absence::DiskFull)).collect();
                 self.bring_back(&missing)
             }
-            Error::Contended { may_have_written: false } => {
-                format!("try again with fewer clients on this key, or {}", self.raise_timeout())
-            }
-            Error::Contended { .. } if self.change.is_none() => match self.target {
-                Target::Simulator(_) => {
-                    "write it again; if no other client writes the key, run `heal clock`".to_owned()
-                }
-                _ => {
-                    "write it again; if no other client writes the key, check the clocks".to_owned()
-                }
-            },
+            Error::Contended { may_have_written } => self.contention(*may_have_written),
             Error::WriteUnanswered { .. } if self.is_increment() => {
                 format!("wait as long as `--timeout`, then {}", self.write_again())
             }
-            _ if !error.is_indeterminate() => self.bring_back(missing),
-            _ if missing.is_empty() => self.write_again().to_owned(),
-            _ => format!("{}, then {}", self.bring_back(missing), self.write_again()),
+            _ if error.is_indeterminate() => self.indeterminate_write(missing),
+            _ => self.bring_back(missing),
         }
+    }
+
+    /// Returns the hint for a request whose consistency level needs more than the `reachable`
+    /// replicas.
+    fn no_quorum(&self, reachable: usize, missing: &Missing) -> String {
+        if missing.is_empty() {
+            return format!("the key has too few replicas, so {}", lower_level(reachable));
+        }
+
+        // Offer a lower level only if it can succeed. An update needs a majority at every level.
+        let is_update = self.change.is_some();
+        let lower_level_helps = if is_update { reachable > missing.len() } else { reachable > 0 };
+        if lower_level_helps {
+            format!("{}, or {}", self.bring_back(missing), lower_level(reachable))
+        } else {
+            format!("{}, then try again", self.bring_back(missing))
+        }
+    }
+
+    /// Returns the hint for a request that lost to other writes of its key.
+    fn contention(&self, may_have_written: bool) -> String {
+        if !may_have_written {
+            return format!(
+                "try again with fewer clients on this key, or {}",
+                self.raise_timeout()
+            );
+        }
+        if self.change.is_some() {
+            return self.write_again().to_owned();
+        }
+
+        let clock_remedy = match self.target {
+            Target::Simulator(_) => "run `heal clock`",
+            _ => "check the clocks",
+        };
+        format!("write it again; if no other client writes the key, {clock_remedy}")
+    }
+
+    /// Returns the hint for a write that may have taken effect.
+    fn indeterminate_write(&self, missing: &Missing) -> String {
+        if missing.is_empty() {
+            return self.write_again().to_owned();
+        }
+        format!("{}, then {}", self.bring_back(missing), self.write_again())
     }
 
     /// Returns true if the coordinator itself may be the node that is partitioned. Only the
     /// simulator knows whether a silent node is.
     fn may_be_cut_off(&self, missing: &Missing) -> bool {
-        missing.iter().any(|(_, why)| match why {
+        missing.iter().any(|(_, cause)| match cause {
             Absence::PartitionedFrom(_) => true,
             Absence::BelievedDownBy(_) | Absence::NoAnswer => {
                 !matches!(self.target, Target::Simulator(_))
@@ -114,17 +138,16 @@ impl Hints<'_> {
     /// Says how to make the missing replicas respond.
     fn bring_back(&self, missing: &Missing) -> String {
         let restore = restore_wait(missing);
-        match &self.target {
-            // No command repairs a real disk.
-            Target::Simulator(obstacles)
-                if !simulated::has_real_disk_failure(obstacles, &names(missing, |_| true)) =>
-            {
-                self.bring_back_simulated(obstacles, missing, restore)
-            }
-            _ => match restore {
-                Some(wait) => self.restore(&wait),
-                None => self.bring_back_real(missing),
-            },
+
+        // The simulator's commands help, unless a real disk has failed.
+        if let Target::Simulator(obstacles) = &self.target
+            && !simulated::has_real_disk_failure(obstacles, &names_where(missing, |_| true))
+        {
+            return self.bring_back_simulated(obstacles, missing, restore);
+        }
+        match restore {
+            Some(wait) => self.restore(&wait),
+            None => self.bring_back_real(missing),
         }
     }
 
@@ -134,33 +157,30 @@ impl Hints<'_> {
         missing: &Missing,
         restore: Option<RestoreWait>,
     ) -> String {
-        let mut nodes = names(missing, |_| true);
-        let has = |cause: Absence| missing.iter().any(|(_, why)| *why == cause);
+        let mut names = names_where(missing, |_| true);
+        let has_cause = |wanted: Absence| missing.iter().any(|(_, cause)| *cause == wanted);
 
-        match restore {
-            Some(wait) if wait.nodes.is_empty() => {
-                return simulated::regain_votes(obstacles).unwrap_or_else(|| self.wait(&nodes));
+        // A recovering replica serves again only after its restore, so unblock that first.
+        if let Some(wait) = restore {
+            if wait.nodes.is_empty() {
+                return simulated::regain_votes(obstacles).unwrap_or_else(|| self.wait(&names));
             }
-            Some(wait) => {
-                nodes.extend(wait.nodes.iter().cloned());
-                let removal =
-                    if wait.can_remove { self.or_remove(&wait.nodes) } else { String::new() };
-                return format!("{}{removal}", self.restart(&nodes));
-            }
-            None => {}
+            names.extend(wait.nodes.iter().cloned());
+            let removal = if wait.can_remove { self.or_remove(&wait.nodes) } else { String::new() };
+            return format!("{}{removal}", self.restart(&names));
         }
 
         // A slow coordinator makes every replica look slow.
-        if has(Absence::NoAnswer) {
-            nodes.extend(simulated::slow_nodes(obstacles));
+        if has_cause(Absence::NoAnswer) {
+            names.extend(simulated::slow_nodes(obstacles));
         }
-        if !simulated::reach(obstacles, &nodes).is_empty() {
-            self.restart(&nodes)
-        } else if has(Absence::Overloaded) {
+        if !simulated::end_faults(obstacles, &names).is_empty() {
+            self.restart(&names)
+        } else if has_cause(Absence::Overloaded) {
             "lower the load, or run `config capacity off`".to_owned()
         } else if obstacles.has_network_fault {
             format!("run `heal network`, or {}", self.raise_timeout())
-        } else if has(Absence::NoAnswer) {
+        } else if has_cause(Absence::NoAnswer) {
             self.raise_timeout()
         } else {
             self.wait(&[])
@@ -168,10 +188,14 @@ impl Hints<'_> {
     }
 
     fn bring_back_real(&self, missing: &Missing) -> String {
-        let down = names(missing, |why| matches!(why, Absence::Down | Absence::CoordinatorDied));
-        let full = names(missing, |why| matches!(why, Absence::DiskFull | Absence::ReadOnly));
-        let failed = names(missing, |why| matches!(why, Absence::Stopped | Absence::DiskFailed));
-        let unheard = names(missing, |why| matches!(why, Absence::BelievedDownBy(_)));
+        let down =
+            names_where(missing, |cause| matches!(cause, Absence::Down | Absence::CoordinatorDied));
+        let full =
+            names_where(missing, |cause| matches!(cause, Absence::DiskFull | Absence::ReadOnly));
+        let failed =
+            names_where(missing, |cause| matches!(cause, Absence::Stopped | Absence::DiskFailed));
+        let believed_down =
+            names_where(missing, |cause| matches!(cause, Absence::BelievedDownBy(_)));
 
         let mut steps = Vec::new();
         if !full.is_empty() {
@@ -188,10 +212,10 @@ impl Hints<'_> {
         }
 
         // A silent node may well be up.
-        if !unheard.is_empty() {
+        if !believed_down.is_empty() {
             "restart the nodes that are down, and wait until the coordinator hears from them"
                 .to_owned()
-        } else if missing.iter().any(|(_, why)| *why == Absence::NoAnswer) {
+        } else if missing.iter().any(|(_, cause)| *cause == Absence::NoAnswer) {
             "restart the nodes that are down, or raise `--timeout` if they are slow".to_owned()
         } else {
             "wait a moment".to_owned()
@@ -203,19 +227,19 @@ fn lower_level(replicas: usize) -> String {
     format!("lower the consistency level with `--consistency {replicas}`")
 }
 
-fn names(missing: &Missing, has_cause: fn(&Absence) -> bool) -> Vec<String> {
-    missing.iter().filter(|(_, why)| has_cause(why)).map(|(node, _)| node.clone()).collect()
+fn names_where(missing: &Missing, has_cause: fn(&Absence) -> bool) -> Vec<String> {
+    missing.iter().filter(|(_, cause)| has_cause(cause)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Merges what the recovering replicas wait for. Returns `None` if none is recovering.
 fn restore_wait(missing: &Missing) -> Option<RestoreWait> {
     let mut merged: Option<RestoreWait> = None;
-    for (_, why) in missing {
-        let Absence::Recovering(wait) = why else { continue };
+    for (_, cause) in missing {
+        let Absence::Recovering(wait) = cause else { continue };
         let merged = merged.get_or_insert_with(|| wait.clone());
-        for node in &wait.nodes {
-            if !merged.nodes.contains(node) {
-                merged.nodes.push(node.clone());
+        for name in &wait.nodes {
+            if !merged.nodes.contains(name) {
+                merged.nodes.push(name.clone());
             }
         }
     }

@@ -9,7 +9,7 @@ use kvsim_sim::api::{NodeObstacles, Obstacles};
 use super::run;
 
 /// Returns the commands that end the faults of the named nodes. There may be none.
-pub(super) fn reach(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
+pub(super) fn end_faults(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
     let nodes = named(obstacles, names);
     let mut commands = Vec::new();
 
@@ -38,14 +38,14 @@ pub(super) fn reach(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
         let leavers = names_where(obstacles, |node| node.is_given_up);
         commands.push(format!("removenode {} --force", leavers.join(" ")));
     }
-    let busy = seconds_of_disk_io(nodes);
-    if busy > 0 {
-        commands.push(format!("advance {}s", busy + 1));
+    let io_seconds = seconds_of_disk_io(nodes);
+    if io_seconds > 0 {
+        commands.push(format!("advance {}s", io_seconds + 1));
     }
     commands
 }
 
-/// Returns the commands for when no single node is to blame. They end everything that can delay the
+/// Returns the commands for a delay that no single node causes. They end everything that can delay
 /// running nodes, restart the named ones, and give all of them time to catch up.
 pub(super) fn settle(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
     let mut commands = Vec::new();

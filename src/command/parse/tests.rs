@@ -72,7 +72,7 @@ fn flag_like_words_can_be_values() {
 fn ids_and_keys_are_kept_verbatim() {
     assert!(matches!(
         parsed("AddNode NodeX"),
-        Ok(Command::Operator(OperatorCommand::AddNode { id, .. })) if id == "NodeX"
+        Ok(Command::Operator(OperatorCommand::AddNode { name, .. })) if name == "NodeX"
     ));
     assert!(matches!(
         parsed(r#"get "\xff\x00""#),
@@ -204,7 +204,7 @@ fn suggested_line_parses() {
     ];
 
     for (typed, expected) in suggestions {
-        let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else {
+        let Err(UsageError::UnknownCommand { suggestion: Some(meant), .. }) = parsed(typed) else {
             panic!("{typed}")
         };
         assert_eq!(meant, expected, "{typed}: {meant}");

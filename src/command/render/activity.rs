@@ -15,7 +15,7 @@ pub(super) fn list(out: &mut TextWriter, activity: &[Activity]) {
     }
 }
 
-/// Returns the time of a line. One about several nodes may merge events that are far apart.
+/// Returns the time of a line. A line about several nodes may merge events that are far apart.
 fn time(Activity { at, kind }: &Activity) -> String {
     match kind {
         ActivityKind::Detected { nodes, .. } if nodes.len() > 1 => format!("by {}", clock(*at)),
@@ -28,10 +28,10 @@ fn describe(kind: &ActivityKind) -> String {
         ActivityKind::Detected { belief, observers, nodes } => {
             let observers = match observers {
                 Detectors::All => "all other running nodes".to_owned(),
-                Detectors::Named(observers) => names(observers),
+                Detectors::Named(observers) => name_list(observers),
                 Detectors::Various => "various nodes".to_owned(),
             };
-            let nodes = names(nodes);
+            let nodes = name_list(nodes);
             match belief {
                 Belief::Suspect => format!("{observers} suspected {nodes}"),
                 Belief::Dead => format!("{observers} marked {nodes} as dead"),
@@ -47,20 +47,24 @@ fn describe(kind: &ActivityKind) -> String {
         }
         ActivityKind::SteppedDown { leader } => format!("{leader} stepped down as leader"),
         ActivityKind::Hints { outcome: HintOutcome::Delivered, count, targets } => {
-            format!("hinted handoff delivered {} to {}", counted(*count, "write"), names(targets))
+            format!(
+                "hinted handoff delivered {} to {}",
+                counted(*count, "write"),
+                name_list(targets)
+            )
         }
         ActivityKind::Hints { count, targets, .. } => {
-            format!("{} for {} expired", counted(*count, "hint"), names(targets))
+            format!("{} for {} expired", counted(*count, "hint"), name_list(targets))
         }
         ActivityKind::Repaired { versions, targets } => {
-            format!("repair sent {} to {}", counted(*versions, "missing write"), names(targets))
+            format!("repair sent {} to {}", counted(*versions, "missing write"), name_list(targets))
         }
     }
 }
 
-fn names(nodes: &[String]) -> String {
-    // A last name is no longer than "1 more".
-    if nodes.len() == MAX_NAMES + 1 { list_of(nodes) } else { first_names(nodes, MAX_NAMES) }
+fn name_list(names: &[String]) -> String {
+    // Writing "1 more" instead of a single name would save no space.
+    if names.len() == MAX_NAMES + 1 { list_of(names) } else { first_names(names, MAX_NAMES) }
 }
 
 /// The most nodes that one phrase names.

@@ -77,7 +77,9 @@ fn strokes(points: &[(f64, f64)], x_axis: &Axis, y_axis: &Axis) -> Vec<Stroke> {
 
 struct Axis {
     scale: Scale,
-    ends: (f64, f64),
+    /// The values at the places 0 and 1.
+    low: f64,
+    high: f64,
     ticks: Vec<f64>,
 }
 
@@ -90,26 +92,30 @@ impl Axis {
         } else {
             // Whole numbers get no ticks between them.
             let is_count = values.iter().all(|value| value.fract() == 0.0);
-            linear_ticks(extent(values), max_steps, if is_count { 1.0 } else { 0.0 })
+            let min_step = if is_count { 1.0 } else { 0.0 };
+            linear_ticks(extent(values), max_steps, min_step)
         };
-        Axis { scale, ends: extent(&ticks), ticks }
+        let (low, high) = extent(&ticks);
+        Axis { scale, low, high, ticks }
     }
 
     /// Ends the axis at the greatest value, if that leaves three ticks.
     fn trimmed(mut self, values: &[f64]) -> Axis {
         let (_, high) = extent(values);
-        let kept = self.ticks.partition_point(|tick| self.place(*tick) <= self.place(high) + SLACK);
-        if kept >= 3 {
-            self.ticks.truncate(kept);
-            self.ends.1 = high;
+        let ticks_in_range =
+            self.ticks.partition_point(|tick| self.place(*tick) <= self.place(high) + SLACK);
+        if ticks_in_range >= 3 {
+            self.ticks.truncate(ticks_in_range);
+            self.high = high;
         }
         self
     }
 
+    /// Returns the position of `value` along the axis, from 0 to 1.
     fn place(&self, value: f64) -> f64 {
         let scaled = |value| if self.scale == Scale::Log { libm::log10(value) } else { value };
-        let low = scaled(self.ends.0);
-        let high = scaled(self.ends.1);
+        let low = scaled(self.low);
+        let high = scaled(self.high);
         ((scaled(value) - low) / (high - low)).clamp(0.0, 1.0)
     }
 
@@ -122,7 +128,7 @@ impl Axis {
 fn linear_ticks((low, high): (f64, f64), max_steps: i32, min_step: f64) -> Vec<f64> {
     // Avoid an empty range: use 0 to 1 if all values are zero, or extend to zero if all are equal.
     let size = low.abs().max(high.abs());
-    let (low, high) = if size < MAX_VALUE.recip() {
+    let (low, high) = if size < MIN_VALUE {
         (0.0, 1.0)
     } else if high - low < size * 1e-8 {
         (low.min(0.0), high.max(0.0))
@@ -151,14 +157,16 @@ fn log_ticks((low, high): (f64, f64), max_steps: i32) -> Vec<f64> {
     // The axis spans at least one decade, even if all values are equal.
     let bottom = ((libm::log10(low) + SLACK).floor() as i32).min(top - 1);
     let power = |exponent: i32| libm::exp10(exponent.into());
-    if 3 * (top - bottom) <= max_steps {
+
+    let decades = top - bottom;
+    if 3 * decades <= max_steps {
         let decade = |exponent| [1.0, 2.0, 5.0].map(|factor| factor * power(exponent));
         return (bottom..top).flat_map(decade).chain([power(top)]).collect();
     }
 
     // Both divisions round up: the ticks must cover all decades in at most `max_steps` steps.
-    let stride = (top - bottom - 1) / max_steps + 1;
-    let steps = (top - bottom - 1) / stride + 1;
+    let stride = (decades - 1) / max_steps + 1;
+    let steps = (decades - 1) / stride + 1;
     (0..=steps).map(|step| power(bottom + step * stride)).collect()
 }
 
@@ -187,7 +195,10 @@ fn is_shown((x, y): (f64, f64), y_scale: Scale) -> bool {
 }
 
 fn can_show(scale: Scale, value: f64) -> bool {
-    value.abs() <= MAX_VALUE && (value >= MAX_VALUE.recip() || scale == Scale::Linear)
+    match scale {
+        Scale::Linear => value.abs() <= MAX_VALUE,
+        Scale::Log => (MIN_VALUE..=MAX_VALUE).contains(&value),
+    }
 }
 
 const Y_STEPS: usize = 6;
@@ -195,6 +206,8 @@ const Y_STEPS: usize = 6;
 const SLACK: f64 = 1e-9;
 /// Larger values could overflow when rounded up to a tick.
 const MAX_VALUE: f64 = 1e290;
+/// Smaller magnitudes count as zero.
+const MIN_VALUE: f64 = 1.0 / MAX_VALUE;
 
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use crate::command::numbers::{counted, grouped, percent};
 use crate::command::wrap::{clipped, widest};
 
 pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
-    let main = &report.rows[report.main_row];
-    let ring = match main.vnodes {
+    let main_row = &report.rows[report.main_row];
+    let ring = match main_row.vnodes {
         Some(vnodes) => counted(vnodes.into(), "virtual node"),
         None => MODULO.to_owned(),
     };
@@ -19,10 +19,11 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
         None => "the whole hash space".to_owned(),
     };
     let nodes = counted(report.ids.len() as u64, "node");
+
     if report.primaries_only {
         out.lead(&format!(
             "With {ring}, the fullest primary has {:.2} times its fair share.",
-            main.fullest
+            main_row.fullest
         ));
         out.dim(&format!(
             "Placed {keys} on {nodes}. Each holds every key, so only primaries count."
@@ -30,14 +31,14 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
     } else {
         out.lead(&format!(
             "With {ring}, the fullest node has {:.2} times its fair share.",
-            main.fullest
+            main_row.fullest
         ));
         out.dim(&format!(
             "Placed {keys} on {nodes}, with {}.",
             counted(report.replicas.into(), "replica")
         ));
     }
-    bars(out, &report.ids, main);
+    bars(out, &report.ids, main_row);
 
     out.row("");
     out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(table_row));
@@ -56,10 +57,12 @@ fn table_row(row: &BalanceRow) -> [String; 4] {
 }
 
 /// Draws the load of each node. A large cluster shows only its fullest and its emptiest nodes.
-fn bars(out: &mut TextWriter, ids: &[String], row: &BalanceRow) {
+fn bars(out: &mut TextWriter, node_names: &[String], row: &BalanceRow) {
     let width = out.style.width.clamp(MIN_WIDTH, TEXT_WIDTH);
-    let labels = ids.iter().map(|id| clipped(id, width / 3));
+    let labels = node_names.iter().map(|node_name| clipped(node_name, width / 3));
     let mut nodes: Vec<(String, f64)> = labels.zip(row.loads.iter().copied()).collect();
+
+    // If there are too many nodes, sort them by load and drop the middle ones.
     let hidden = nodes.len().saturating_sub(MAX_BARS);
     if hidden > 0 {
         nodes.sort_by(|(_, one), (_, other)| other.total_cmp(one));

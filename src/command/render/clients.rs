@@ -29,12 +29,12 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     if let Some(level) = options.level {
         mix += &format!(", consistency {}", level.name());
     }
-    let end = match out.base {
-        _ if until == Time::NEVER => {
-            format!("until they have written {}", counted(options.keys, "key"))
-        }
-        TimeBase::Virtual => format!("until {}", clock(until)),
-        TimeBase::Wall => format!("for {}", timespan(until.since_start())),
+    let end = if until == Time::NEVER {
+        format!("until they have written {}", counted(options.keys, "key"))
+    } else if out.base == TimeBase::Virtual {
+        format!("until {}", clock(until))
+    } else {
+        format!("for {}", timespan(until.since_start()))
     };
     out.line(&format!("Started {clients} ({mix}), running {end}."));
 }
@@ -44,7 +44,7 @@ pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
 }
 
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
-    figures(out, report);
+    summary(out, report);
     for picture in plots(report) {
         out.row("");
         plot::draw(out, &picture, out.style.width);
@@ -54,11 +54,12 @@ pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
 /// Returns the report as text without its plots, and the plots.
 pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (Vec<u8>, Vec<Plot>) {
     let mut out = TextWriter::new(style);
-    figures(&mut out, report);
+    summary(&mut out, report);
     (out.into_bytes(), plots(report))
 }
 
-fn figures(out: &mut TextWriter, report: &ClientsReport) {
+/// Writes everything except the plots.
+fn summary(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
     let failures = failures(&report.operations);
     out.lead(&format!(
@@ -102,6 +103,7 @@ fn failures(operations: &[OperationMetrics]) -> String {
     if parts.is_empty() { "none failed".to_owned() } else { list(&parts) }
 }
 
+/// Reports the share of their time that the clients spent on stalled requests.
 fn stalls(out: &mut TextWriter, report: &ClientsReport) {
     let Some(Stall { requests, threshold, waited }) = report.stall else { return };
     let Load::Clients(clients) = report.options.load else { return };
@@ -116,13 +118,13 @@ fn stalls(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 fn errors(out: &mut TextWriter, report: &ClientsReport) {
-    if let Some(why) = &report.stopped_by {
-        out.failure(&why.clone().context("the clients were stopped"));
+    if let Some(reason) = &report.stopped_by {
+        out.failure(&reason.clone().context("the clients were stopped"));
     }
 
     let Some(frequent) = &report.frequent_error else { return };
     // The error that stopped the clients is not shown twice.
-    if report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code) {
+    if report.stopped_by.as_ref().is_some_and(|reason| reason.code == frequent.error.code) {
         return;
     }
     if report.has_only_failures() {
@@ -139,6 +141,7 @@ pub(crate) fn frequent_error(FrequentError { error, count, .. }: &FrequentError)
 }
 
 fn successful_reads(report: &ClientsReport) -> u64 {
+    // The metrics of `get` come last.
     report.operations.last().map_or(0, |get| get.ok)
 }
 
@@ -161,6 +164,8 @@ fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
 fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = successful_reads(report);
+
+    // Empty reads and write-backs are reported only if they exceed a tenth of the reads.
     let has_empty_reads = report.empty_reads > reads / 10;
     if has_empty_reads && out.base == TimeBase::Virtual {
         // Simulated clients preload their keys, so loading them by hand would not help.
@@ -175,6 +180,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
             share(report.empty_reads, reads)
         ));
     }
+
     if out.base == TimeBase::Virtual
         && matches!(report.options.load, Load::Clients(_))
         && report.total.is_at_client_limit()
@@ -185,6 +191,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
              more."
         ));
     }
+
     if let Some(write_backs) = report.write_backs
         && write_backs > reads / 10
     {
@@ -193,6 +200,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
             counted(write_backs, "write-back")
         ));
     }
+
     if report.unsent > 0 {
         let requests = counted(report.unsent, "request");
         out.line(&format!(
@@ -204,8 +212,8 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
 /// Writes the rates of the whole run, and the node that limits them.
 fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
-    let is_open = matches!(report.options.load, Load::Rate(_));
-    if is_open || report.options.retries > 0 {
+    let is_open_loop = matches!(report.options.load, Load::Rate(_));
+    if is_open_loop || report.options.retries > 0 {
         let offered = rate(total.per_second(total.offered));
         let attempts = rate(total.per_second(total.attempts));
         out.line(&format!(
@@ -213,6 +221,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
             rate(total.goodput())
         ));
     }
+
     if report.late_successes > total.successes / LATE_SHARE {
         let late = grouped(report.late_successes);
         let steady = rate(report.without_late_successes().goodput());
@@ -221,6 +230,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
              second."
         ));
     }
+
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
         out.line(&format!(

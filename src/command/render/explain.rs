@@ -26,17 +26,28 @@ pub(super) fn explained(
     failure: Option<&Diagnostic>,
     verbose: bool,
 ) {
-    let Explanation { placement, coordinator, messages, .. } = trace;
-    let replicas = &placement.replicas;
-
     let value = match put {
         Some(value) => format!(" = {}", escape::abbreviated(value)),
         None => String::new(),
     };
     out.lead(&format!("{} {}{value}", operation.name().to_uppercase(), escape::word(key)));
     if operation == OperationKind::Transaction {
-        return explained_commit(out, trace, failure, verbose);
+        explained_commit(out, trace, failure, verbose);
+    } else {
+        explained_request(out, operation, trace, failure, verbose);
     }
+}
+
+/// Explains a request on a single key.
+fn explained_request(
+    out: &mut TextWriter,
+    operation: OperationKind,
+    trace: &Explanation,
+    failure: Option<&Diagnostic>,
+    verbose: bool,
+) {
+    let Explanation { placement, coordinator, messages, .. } = trace;
+    let replicas = &placement.replicas;
     if verbose {
         out.line(&ring::hash_line(placement));
     }
@@ -47,8 +58,8 @@ pub(super) fn explained(
     out.line("");
 
     storage::traced(out, &trace.storage, trace.started);
-    for node in &trace.taken_for_dead {
-        out.line(&format!("{node} was not asked, because {coordinator} has marked it as dead."));
+    for name in &trace.taken_for_dead {
+        out.line(&format!("{name} was not asked, because {coordinator} has marked it as dead."));
     }
     if !trace.phases.is_empty() {
         out.line("The request found a transaction's intent, and resolved that first:");
@@ -63,8 +74,8 @@ pub(super) fn explained(
 
     // The replicas that are believed to be down have been named above.
     let mut not_asked = replicas.clone();
-    not_asked.retain(|node| {
-        messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node)
+    not_asked.retain(|name| {
+        messages.iter().all(|message| message.to != *name) && !trace.taken_for_dead.contains(name)
     });
     if !not_asked.is_empty() {
         out.dim(&format!("The coordinator did not ask {}.", list(&not_asked)));
@@ -72,11 +83,11 @@ pub(super) fn explained(
     if messages.iter().any(|message| message.end == MessageEnd::InFlight) {
         out.dim("Some messages are still in flight, and `advance 1s` delivers them.");
     }
-    name_middle(out, operation, trace);
+    suggest_midpoint(out, operation, trace);
 }
 
 /// Suggests a `goto` to the request's midpoint, since the diagram shows only relative times.
-fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanation) {
+fn suggest_midpoint(out: &mut TextWriter, operation: OperationKind, trace: &Explanation) {
     let half = Duration::from_micros(trace.took.as_micros() / 2);
     if half == Duration::ZERO {
         return out.dim("It took no time, so `goto` cannot stop inside it.");
@@ -89,7 +100,7 @@ fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanati
     ));
 }
 
-/// A commit has dozens of messages, so they are drawn only if `verbose`.
+/// Explains a commit. It has dozens of messages, so they are drawn only if `verbose`.
 fn explained_commit(
     out: &mut TextWriter,
     trace: &Explanation,
@@ -105,22 +116,29 @@ fn explained_commit(
     phases(out, trace);
     out.line("");
     outcome(out, trace, failure, verbose);
-    if let Some(at) = trace.phases.iter().position(|traced| traced.phase == Phase::PlaceIntents) {
+
+    let intent_phase = trace.phases.iter().position(|traced| traced.phase == Phase::PlaceIntents);
+    if intent_phase.is_some() {
         out.dim(
             "An intent is a new value beside the old one, and the record decides whether it \
              counts.",
         );
-        if let Some(TracedPhase { phase, started, .. }) = trace.phases.get(at + 1) {
-            let moment = duration_literal(started.since_start());
-            return out.dim(&format!(
-                "`goto {moment}` goes back into this commit, to the start of \"{}\".",
-                phase.name()
-            ));
-        }
     } else if trace.answer.is_ok() {
         out.dim("Only a transaction that writes and has several keys needs intents and a record.");
     }
-    name_middle(out, OperationKind::Transaction, trace);
+
+    // Suggest going to the moment when the intents have been placed, if there is one.
+    if let Some(index) = intent_phase
+        && let Some(next) = trace.phases.get(index + 1)
+    {
+        let moment = duration_literal(next.started.since_start());
+        out.dim(&format!(
+            "`goto {moment}` goes back into this commit, to the start of \"{}\".",
+            next.phase.name()
+        ));
+    } else {
+        suggest_midpoint(out, OperationKind::Transaction, trace);
+    }
 }
 
 /// Lists the phases of a transaction. A message counts for the phase in which it was sent.
@@ -146,28 +164,33 @@ fn phases(out: &mut TextWriter, trace: &Explanation) {
     }
 
     // The full titles need 49 columns.
-    let titles = if out.style.width < 49 { ["trips", "sent"] } else { ["round trips", "messages"] };
-    out.table(["phase", titles[0], "time", titles[1]], 1, rows);
+    let header = if out.style.width < 49 {
+        ["phase", "trips", "time", "sent"]
+    } else {
+        ["phase", "round trips", "time", "messages"]
+    };
+    out.table(header, 1, rows);
 }
 
-/// Draws `messages` across the lifelines of `nodes`, which must include every sender and receiver.
+/// Draws `messages` across a lifeline for each of `names`, which must include every sender and
+/// receiver.
 ///
 /// Falls back to lines of text if the diagram is wider than `width`. Times count from `started`.
 pub fn diagram(
     out: &mut TextWriter,
-    nodes: &[&str],
+    names: &[&str],
     messages: &[TracedMessage],
     started: Time,
     width: usize,
 ) {
-    let longest_name = nodes.iter().map(|node| node.chars().count()).max().unwrap_or(0);
-    let column = (longest_name + 2).clamp(8, 14);
-    let fits = TIME_WIDTH + nodes.len() * column + NOTE_WIDTH <= width;
+    let longest_name = names.iter().map(|name| name.chars().count()).max().unwrap_or(0);
+    let column_width = (longest_name + 2).clamp(8, 14);
+    let fits = TIME_WIDTH + names.len() * column_width + NOTE_WIDTH <= width;
     if fits {
         // A long name is cut one short of its column, so that two long names do not touch.
-        let names: String =
-            nodes.iter().map(|node| format!("{node:^column$.*}", column - 1)).collect();
-        out.row(format!("{:TIME_WIDTH$}{names}", "").trim_end());
+        let header: String =
+            names.iter().map(|name| format!("{name:^column_width$.*}", column_width - 1)).collect();
+        out.row(format!("{:TIME_WIDTH$}{header}", "").trim_end());
     }
 
     let ordered = TracedMessage::in_order(messages);
@@ -186,7 +209,7 @@ pub fn diagram(
 
         let time = timespan(at.since(started));
         if fits {
-            out.row(&format!("{time:>9}  {}  {note}", arrow(nodes, message, column)));
+            out.row(&format!("{time:>9}  {}  {note}", arrow(names, message, column_width)));
         } else if message.from == message.to {
             out.line(&format!("{time:>9}  {}: {note}", message.from));
         } else {
@@ -201,27 +224,27 @@ pub(crate) fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
         && (&one.from, &one.to, one.kind) == (&other.from, &other.to, other.kind)
 }
 
-/// Returns a diagram's nodes: the coordinator unless it is a replica, the replicas in preference
-/// order, then the rest.
+/// Returns the names in a diagram: the coordinator unless it is a replica, the replicas in
+/// preference order, then the rest.
 pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
-    let mut nodes: Vec<&str> = trace.placement.replicas.iter().map(String::as_str).collect();
-    if !nodes.contains(&&*trace.coordinator) {
-        nodes.insert(0, &trace.coordinator);
+    let mut names: Vec<&str> = trace.placement.replicas.iter().map(String::as_str).collect();
+    if !names.contains(&&*trace.coordinator) {
+        names.insert(0, &trace.coordinator);
     }
-    for node in trace.messages.iter().flat_map(|message| [&*message.from, &*message.to]) {
-        if !nodes.contains(&node) {
-            nodes.push(node);
+    for name in trace.messages.iter().flat_map(|message| [&*message.from, &*message.to]) {
+        if !names.contains(&name) {
+            names.push(name);
         }
     }
-    nodes
+    names
 }
 
 /// Returns one row of the lifelines, with the message's arrow across them.
-fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
-    let from = lifeline(nodes, &message.from, column);
-    let to = lifeline(nodes, &message.to, column);
-    let mut row = vec![' '; nodes.len() * column];
-    for at in (column / 2..row.len()).step_by(column) {
+fn arrow(names: &[&str], message: &TracedMessage, column_width: usize) -> String {
+    let from = lifeline(names, &message.from, column_width);
+    let to = lifeline(names, &message.to, column_width);
+    let mut row = vec![' '; names.len() * column_width];
+    for at in (column_width / 2..row.len()).step_by(column_width) {
         row[at] = '│';
     }
     if from == to {
@@ -244,9 +267,9 @@ fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
 }
 
 /// Returns the position of a node's lifeline, which is in the middle of its column.
-fn lifeline(nodes: &[&str], node: &str, column: usize) -> usize {
-    let index = nodes.iter().position(|known| *known == node).unwrap_or(0);
-    index * column + column / 2
+fn lifeline(names: &[&str], name: &str, column_width: usize) -> usize {
+    let index = names.iter().position(|known| *known == name).unwrap_or(0);
+    index * column_width + column_width / 2
 }
 
 /// Returns the text beside a message's arrow.
@@ -282,17 +305,17 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnosti
 
 fn write_outcome(out: &mut TextWriter, trace: &Explanation, write: &WriteReport, verbose: bool) {
     faults::skew_retry(out, write);
-    let all = write.replicas.len();
-    let quorum = quorum(&write.acks, all, write.needed);
+    let replicas = write.replicas.len();
+    let quorum = quorum(&write.acks, replicas, write.needed);
     out.line(&format!("Acknowledged after {} by {quorum}.", timespan(trace.took)));
     match &write.value {
         Some(value) => out.line(&format!("The value is now {}.", escape::abbreviated(value))),
-        None => overlap(out, write.needed, trace.levels.read.need(all), all),
+        None => overlap(out, write.needed, trace.levels.read.need(replicas), replicas),
     }
 
-    for node in &trace.hinted {
+    for name in &trace.hinted {
         out.line(&format!(
-            "{} keeps a hint, and delivers the write when {node} is back.",
+            "{} keeps a hint, and delivers the write when {name} is back.",
             trace.coordinator
         ));
     }
@@ -305,10 +328,10 @@ fn write_outcome(out: &mut TextWriter, trace: &Explanation, write: &WriteReport,
 }
 
 fn read_outcome(out: &mut TextWriter, trace: &Explanation, read: &ReadReport, verbose: bool) {
-    let all = read.replicas.len();
-    let quorum = quorum(&read.acks, all, read.needed);
+    let replicas = read.replicas.len();
+    let quorum = quorum(&read.acks, replicas, read.needed);
     out.line(&format!("Answered after {} by {quorum}.", timespan(trace.took)));
-    overlap(out, trace.levels.write.need(all), read.needed, all);
+    overlap(out, trace.levels.write.need(replicas), read.needed, replicas);
     metrics::read_anomalies(out, read);
 
     if let Some(version) = read.version {
@@ -318,9 +341,9 @@ fn read_outcome(out: &mut TextWriter, trace: &Explanation, read: &ReadReport, ve
         };
         let version = if verbose { format!(" (version {version})") } else { String::new() };
         out.line(&format!("Newest value: {value}{version}"));
-    } else if let Some(node) = node_with_version(trace) {
+    } else if let Some(name) = node_with_version(trace) {
         out.line(&format!(
-            "The result is (nil): {node} has a value, but another replica saw its deletion."
+            "The result is (nil): {name} has a value, but another replica saw its deletion."
         ));
     } else {
         out.line("The result is (nil): none of them has the key.");
@@ -332,8 +355,8 @@ fn read_outcome(out: &mut TextWriter, trace: &Explanation, read: &ReadReport, ve
 }
 
 /// Returns a phrase such as `node1 and node2 (2 of 3 replicas, 2 needed)`.
-fn quorum(acks: &[Arc<str>], all: usize, needed: usize) -> String {
-    format!("{} ({} of {all} replicas, {needed} needed)", list(acks), acks.len())
+fn quorum(acks: &[Arc<str>], replicas: usize, needed: usize) -> String {
+    format!("{} ({} of {replicas} replicas, {needed} needed)", list(acks), acks.len())
 }
 
 /// Returns a replica that reported a version to the coordinator before the read was answered.

@@ -37,20 +37,18 @@ pub(super) fn skew_retry(out: &mut TextWriter, report: &WriteReport) {
     }
 }
 
+/// Describes a fault that is active.
 fn effect(fault: &Fault) -> String {
     match fault {
-        Fault::Partition { sides: names, is_one_way } => {
-            let sides: Vec<String> = names.iter().map(|side| list(side)).collect();
-            match &sides[..] {
-                [from, to] if *is_one_way => {
-                    format!("Messages from {from} to {to} are lost, but the other direction works")
-                }
-                _ => {
-                    let sides: Vec<String> =
-                        names.iter().map(|side| format!("[{}]", side.join(", "))).collect();
-                    format!("The network is split into {}", list(&sides))
-                }
-            }
+        Fault::Partition { sides, is_one_way: true } if let [from, to] = &sides[..] => format!(
+            "Messages from {} to {} are lost, but the other direction works",
+            list(from),
+            list(to)
+        ),
+        Fault::Partition { sides, .. } => {
+            let sides: Vec<String> =
+                sides.iter().map(|side| format!("[{}]", side.join(", "))).collect();
+            format!("The network is split into {}", list(&sides))
         }
         Fault::Drop { percent } => format!("{percent}% of the messages between nodes are lost"),
         Fault::Duplicate { percent } => {
@@ -86,6 +84,7 @@ fn effect(fault: &Fault) -> String {
     }
 }
 
+/// Describes a fault that has ended.
 fn ended(report: &FaultReport) -> String {
     match &report.fault {
         Fault::Pause { node } => {

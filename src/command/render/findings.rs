@@ -15,7 +15,7 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     out.lead(&findings.headline);
 
     if let Some(table) = &findings.table {
-        for part in parts(&Column::all(table), width) {
+        for part in split_table(&Column::all(table), width) {
             out.row("");
             draw_table(out, &part, width);
         }
@@ -89,16 +89,17 @@ impl Column {
         columns
     }
 
-    /// Returns the width if words wrap at `limit`. A heading and a single word never wrap.
-    fn width(&self, limit: usize) -> usize {
-        let lines = (0..self.cells.len()).flat_map(|row| self.lines(row, limit));
+    /// Returns the width if words wrap at `wrap_width`. A heading and a single word never wrap.
+    fn width(&self, wrap_width: usize) -> usize {
+        let lines = (0..self.cells.len()).flat_map(|row| self.lines(row, wrap_width));
         widest(lines).max(widest(self.heading.lines()))
     }
 
-    fn lines(&self, row: usize, limit: usize) -> Vec<String> {
+    /// Returns the lines of one cell. Text wraps at `wrap_width`, or at its longest word.
+    fn lines(&self, row: usize, wrap_width: usize) -> Vec<String> {
         let cell = &self.cells[row];
         if self.has_words {
-            fold(cell, limit.max(widest(cell.split(' '))), 0)
+            fold(cell, wrap_width.max(widest(cell.split(' '))), 0)
         } else {
             vec![cell.clone()]
         }
@@ -106,12 +107,12 @@ impl Column {
 }
 
 /// Cuts a table into parts that fit `width`. Each has the first column and at least one other.
-fn parts(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
+fn split_table(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
     let Some((key, others)) = columns.split_first() else { return Vec::new() };
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
         if let Some(part) = parts.last_mut()
-            && table_width(part, WRAP_WIDTH) + GAP.len() + column.width(WRAP_WIDTH) <= width
+            && table_width(part, MIN_WRAP_WIDTH) + GAP.len() + column.width(MIN_WRAP_WIDTH) <= width
         {
             part.push(column);
         } else {
@@ -121,29 +122,29 @@ fn parts(columns: &[Column], width: usize) -> Vec<Vec<&Column>> {
     parts
 }
 
-fn table_width(columns: &[&Column], limit: usize) -> usize {
-    columns.iter().map(|column| column.width(limit) + GAP.len()).sum::<usize>() - GAP.len()
+fn table_width(columns: &[&Column], wrap_width: usize) -> usize {
+    columns.iter().map(|column| column.width(wrap_width) + GAP.len()).sum::<usize>() - GAP.len()
 }
 
 fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
-    // Use the widest wrap limit that fits.
-    let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
-    let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
+    // Use the largest wrap width that fits.
+    let wrap_width =
+        (1..=width).rfind(|wrap_width| table_width(columns, *wrap_width) <= width).unwrap_or(1);
+    let widths: Vec<usize> = columns.iter().map(|column| column.width(wrap_width)).collect();
 
     // All headings end on the same line.
     let height = columns.iter().map(|column| column.heading.lines().count()).max().unwrap_or(0);
-    let headings = columns.iter().map(|Column { heading, .. }| {
-        std::iter::repeat_n("", height - heading.lines().count())
-            .chain(heading.lines())
-            .map(str::to_owned)
-            .collect()
-    });
-    let headings: Vec<Vec<String>> = headings.collect();
+    let mut headings = Vec::new();
+    for Column { heading, .. } in columns {
+        let mut lines = vec![String::new(); height - heading.lines().count()];
+        lines.extend(heading.lines().map(str::to_owned));
+        headings.push(lines);
+    }
     draw_row(out, columns, &widths, Style::new().dimmed(), &headings);
 
     let rows = columns.first().map_or(0, |column| column.cells.len());
     for row in 0..rows {
-        let cells: Vec<_> = columns.iter().map(|column| column.lines(row, limit)).collect();
+        let cells: Vec<_> = columns.iter().map(|column| column.lines(row, wrap_width)).collect();
         draw_row(out, columns, &widths, Style::new(), &cells);
     }
 }
@@ -173,7 +174,7 @@ fn draw_row(
 const SCREEN_HEIGHT: usize = 24;
 const GAP: &str = "  ";
 /// The minimum wrap width before a table is split instead.
-const WRAP_WIDTH: usize = 22;
+const MIN_WRAP_WIDTH: usize = 22;
 
 #[cfg(test)]
 mod tests;

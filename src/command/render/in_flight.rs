@@ -12,27 +12,17 @@ use crate::command::numbers::{counted, precise_clock};
 pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
     out.line(&format!("The time is now {} s.", precise_clock(now)));
     for request in requests.iter().take(MAX_LISTED) {
-        let InFlightReport { coordinator, phase, intents, .. } = request;
-        let name = name(request);
-        out.line(&match phase {
-            _ if request.is_orphan => {
-                format!(
-                    "{name} is waiting for its timeout, because its coordinator {coordinator} died."
-                )
-            }
-            Some(phase) => {
-                format!("{name} is in flight on {coordinator}, in the phase \"{phase}\".")
-            }
-            None => format!("{name} is in flight on {coordinator}."),
-        });
+        out.line(&progress(request));
+
+        let intents = &request.intents;
         if intents.iter().any(|intent| !intent.nodes.is_empty()) {
             for intent in intents.iter().take(MAX_LISTED) {
-                out.dim(&places(intent));
+                out.dim(&intent_locations(intent));
             }
-            more(out, intents.len(), "more key");
+            count_unlisted(out, intents.len(), "more key");
         }
     }
-    more(out, requests.len(), "more request");
+    count_unlisted(out, requests.len(), "more request");
 }
 
 /// Lists the requests whose coordinator crashed.
@@ -40,19 +30,37 @@ pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
     for request in requests.iter().take(MAX_LISTED) {
         out.line(&format!(
             "It was coordinating {}, whose client now waits for its timeout.",
-            name(request)
+            title(request)
         ));
     }
-    more(out, requests.len(), "more request");
+    count_unlisted(out, requests.len(), "more request");
 }
 
-fn name(InFlightReport { operation, key, transaction, .. }: &InFlightReport) -> String {
-    transaction
-        .clone()
-        .unwrap_or_else(|| format!("`{} {}`", operation.name(), escape::abbreviated(key)))
+/// Says how far a request has got.
+fn progress(request: &InFlightReport) -> String {
+    let title = title(request);
+    let coordinator = &request.coordinator;
+    if request.is_orphan {
+        return format!(
+            "{title} is waiting for its timeout, because its coordinator {coordinator} died."
+        );
+    }
+    match &request.phase {
+        Some(phase) => format!("{title} is in flight on {coordinator}, in the phase \"{phase}\"."),
+        None => format!("{title} is in flight on {coordinator}."),
+    }
 }
 
-fn places(IntentReport { key, nodes, down }: &IntentReport) -> String {
+/// Returns the name of a request's transaction, or else its operation and its key.
+fn title(request: &InFlightReport) -> String {
+    match &request.transaction {
+        Some(transaction) => transaction.clone(),
+        None => format!("`{} {}`", request.operation.name(), escape::abbreviated(&request.key)),
+    }
+}
+
+/// Says which nodes hold an intent.
+fn intent_locations(IntentReport { key, nodes, down }: &IntentReport) -> String {
     let nodes = if nodes.is_empty() { "no node".to_owned() } else { list(nodes) };
     let unknown = if down.is_empty() {
         String::new()
@@ -62,9 +70,10 @@ fn places(IntentReport { key, nodes, down }: &IntentReport) -> String {
     format!("The intent for {} is on {nodes}{unknown}.", escape::abbreviated(key))
 }
 
-fn more(out: &mut TextWriter, all: usize, noun: &str) {
-    if all > MAX_LISTED {
-        out.dim(&format!("and {}", counted((all - MAX_LISTED) as u64, noun)));
+/// Ends a list of `total` items with the number that it has left out, if any.
+fn count_unlisted(out: &mut TextWriter, total: usize, noun: &str) {
+    if total > MAX_LISTED {
+        out.dim(&format!("and {}", counted((total - MAX_LISTED) as u64, noun)));
     }
 }
 

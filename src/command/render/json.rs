@@ -111,14 +111,11 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 }
 
 /// Returns the fields that follow `command` and `ok`.
-#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
-        Response::Admin(AdminResult::Added(report)) => ring_change(report, base),
-        Response::Admin(AdminResult::Removed(report)) => removal(report, base),
+        Response::Admin(result) => admin_result(result, base),
         Response::Planned(plan) => ring_plan(plan),
-        Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
         Response::Explained { operation, key, put, explanation, failure, .. } => {
             explained(*operation, key, put, explanation, failure.as_ref())
         }
@@ -144,15 +141,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             key_lists("primaries", primaries),
             key_lists("others", others),
         ]),
-        Response::Admin(AdminResult::ServerChanged(report)) => {
-            findings::json(&super::store::changed(report))
-        }
-        Response::Admin(AdminResult::ServerStarted { node, answers }) => {
-            findings::json(&super::store::started(node, *answers))
-        }
         Response::Store(response) => store(response),
         Response::Keys { keys, .. } => key_lists("keys", keys),
-        Response::Admin(AdminResult::Cleared(keys)) => json!({ "cleared": keys }),
         Response::Nodes { nodes, change } => {
             merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }
@@ -174,7 +164,6 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             });
             merge([loss, optional("in_flight", orphans)])
         }
-        Response::Admin(AdminResult::Restarted(report)) => derived(report),
         Response::Zone { zone, results, .. } => {
             json!({ "zone": zone, "results": list(results, |node| node_result(node, base)) })
         }
@@ -193,11 +182,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
-            json!({
-                "level": (read == write).then_some(read.name()),
-                "read": read.name(),
-                "write": write.name(),
-            })
+            let level = if read == write { Some(read.name()) } else { None };
+            json!({ "level": level, "read": read.name(), "write": write.name() })
         }
         Response::Checked { report, .. } => check(report),
         Response::Judged { verdict: judged, .. } => verdict(judged),
@@ -229,14 +215,32 @@ fn fields(response: &Response, base: TimeBase) -> Value {
     }
 }
 
+fn admin_result(result: &AdminResult, base: TimeBase) -> Value {
+    match result {
+        AdminResult::Added(report) => ring_change(report, base),
+        AdminResult::Removed(report) => removal(report, base),
+        AdminResult::Repaired(report) => repair(report, base),
+        AdminResult::Restarted(report) => derived(report),
+        AdminResult::Cleared(keys) => json!({ "cleared": keys }),
+        AdminResult::ServerChanged(report) => findings::json(&super::store::changed(report)),
+        AdminResult::ServerStarted { node, answers } => {
+            findings::json(&super::store::started(node, *answers))
+        }
+    }
+}
+
 /// Renames the `virtual_us` of a report whose duration was measured by the wall clock. The field
 /// keeps its place.
 fn timed(report: Value, base: TimeBase) -> Value {
     let Value::Object(fields) = report else { return report };
-    let renamed = |name: String| {
-        if name == TimeBase::Virtual.field() { base.field().to_owned() } else { name }
-    };
-    fields.into_iter().map(|(name, value)| (renamed(name), value)).collect()
+    let mut object = Map::new();
+    for (mut name, value) in fields {
+        if name == TimeBase::Virtual.field() {
+            name = base.field().to_owned();
+        }
+        object.insert(name, value);
+    }
+    Value::Object(object)
 }
 
 /// Returns the virtual time as a field, or null for nodes that run in real time.
@@ -252,8 +256,13 @@ fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
     let WriteReport { key, replicas, acks, needed, version, hinted, took, .. } = report;
     let version = if *version == Version::ZERO { None } else { Some(version.to_string()) };
     let quorum = json!({
-        "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
-        "acks": acks, "needed": needed, "version": version, base.field(): Duration::from(*took),
+        "node": report.stored_on().first(),
+        "primary": replicas.first(),
+        "replicas": replicas,
+        "acks": acks,
+        "needed": needed,
+        "version": version,
+        base.field(): Duration::from(*took),
     });
     merge([
         bytes("key", key),
@@ -272,8 +281,12 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
     let ReadReport { key, value, replicas, acks, needed, version, missed, conflicts, took, .. } =
         report;
     let quorum = json!({
-        "node": acks.first(), "primary": replicas.first(), "replicas": replicas,
-        "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()),
+        "node": acks.first(),
+        "primary": replicas.first(),
+        "replicas": replicas,
+        "acks": acks,
+        "needed": needed,
+        "version": version.map(|version| version.to_string()),
         base.field(): Duration::from(*took),
     });
     let stale = optional("stale", missed.as_ref().map(|missed| &missed.write));
@@ -446,15 +459,20 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
         MessageEnd::Lost(at) => ("lost", Some(at.since(trace.started))),
     };
     json!({
-        "from": message.from, "to": message.to, "what": message.kind.name(),
+        "from": message.from,
+        "to": message.to,
+        "what": message.kind.name(),
         "version": message.version.map(|version| version.to_string()),
-        "sent_us": message.sent.since(trace.started), "state": state, "end_us": end,
+        "sent_us": message.sent.since(trace.started),
+        "state": state,
+        "end_us": end,
     })
 }
 
 /// Returns the same fields on every backend. Unmeasured values are null.
 fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
-    let count = |number: u64| report.is_counted().then_some(number);
+    let count = |number: u64| if report.is_counted() { Some(number) } else { None };
+    let fair_share = if report.is_counted() { Some(report.fair_share) } else { None };
     let movement = json!({
         "node": report.nodes.join(", "),
         "tokens": count(report.tokens.into()),
@@ -462,7 +480,7 @@ fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
         "copied": count(report.copied),
         "minimum": count(report.minimum),
         "copies": count(report.copies),
-        "fair_share": report.is_counted().then_some(report.fair_share),
+        "fair_share": fair_share,
         "modulo_moved": count(report.modulo_moved),
         "between_others": report.between_others,
         "pairs": report.pairs,
@@ -494,7 +512,7 @@ fn loaded(load: &LoadReport, base: TimeBase) -> Value {
 fn ring_plan(plan: &RingPlan) -> Value {
     let balance =
         |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
-    // If nothing would move, there is no such node.
+    // If nothing would move, there is no busiest node, and `merge` turns its null into `{}`.
     let traffic = |node: Option<PlannedTraffic>| merge([derived(node)]);
     let effects = json!({
         "members": plan.members,
@@ -532,8 +550,12 @@ fn repair(
 fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
     let faults: Vec<_> = node.faults.iter().map(Fault::to_string).collect();
     let status = json!({
-        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults,
-        "owns": owns, "host_id": Hex(*host_id),
+        "id": node.id,
+        "state": node.state,
+        "tokens": node.tokens,
+        "faults": faults,
+        "owns": owns,
+        "host_id": Hex(*host_id),
     });
     merge([status, optional("zone", &node.zone)])
 }
@@ -563,12 +585,9 @@ fn store(response: &StoreResponse) -> Value {
 
 fn clients_started(options: &ClientsOptions, until: Time, preload: Option<Preload>) -> Value {
     let level = options.level.map(Level::name);
-    let rest = json!({
-        "reads": options.reads,
-        "level": level,
-        "until_us": (until < Time::NEVER).then_some(until),
-    });
-    let preload = preload.map(|it| json!({ "keys": it.keys, "virtual_us": it.took }));
+    let until = if until < Time::NEVER { Some(until) } else { None };
+    let rest = json!({ "reads": options.reads, "level": level, "until_us": until });
+    let preload = preload.map(|Preload { keys, took }| json!({ "keys": keys, "virtual_us": took }));
     merge([json!({ "done": false }), load(options), rest, optional("preload", preload)])
 }
 
@@ -577,13 +596,14 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
 }
 
 fn setting_change(change: &SettingChange) -> Value {
-    // A setting serializes as an object with one field, whose name is not wanted twice.
-    let was = derived(change.old).as_object().and_then(|old| old.values().next().cloned());
+    // A setting serializes as `{name: value}`. The new one supplies the name, so take only the
+    // value of the old one.
+    let old_value = derived(change.old).as_object().and_then(|old| old.values().next().cloned());
     let evicted = match change.new {
         Setting::CacheEntries(_) => Some(change.evicted),
         _ => None,
     };
-    merge([derived(change.new), json!({ "was": was }), optional("evicted", evicted)])
+    merge([derived(change.new), json!({ "was": old_value }), optional("evicted", evicted)])
 }
 
 fn load(options: &ClientsOptions) -> Value {

@@ -39,19 +39,21 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport, hint: Option<&
             "warning: losing zone {zone} would leave no majority of the voters, and so no leader"
         ));
     }
-    for node in &report.lost_votes {
+    for name in &report.lost_votes {
         out.line(&format!(
-            "{node} has lost its vote with part of its log, and is waiting to be restored."
+            "{name} has lost its vote with part of its log, and is waiting to be restored."
         ));
     }
 
     if let Some(hint) = hint {
         out.line(&format!("hint: {hint}"));
     }
+
+    // Nodes with the same view of the leader share a line.
     if report.leader.is_some() {
         let views = report.others.iter().map(|view| (view_of(view), &*view.node));
-        for (leader, nodes) in super::group_by_key(views) {
-            out.line(&leader_view(&nodes, leader));
+        for (leader, names) in super::group_by_key(views) {
+            out.line(&leader_view(&names, leader));
         }
     }
 }
@@ -61,18 +63,18 @@ fn view_of(view: &LeaderView) -> Option<(&str, u64)> {
     Some((view.leader.as_deref()?, view.term))
 }
 
-/// Says which leader the `nodes` believe in.
-fn leader_view(nodes: &[&str], leader: Option<(&str, u64)>) -> String {
+/// Says which leader the named nodes believe in.
+fn leader_view(names: &[&str], leader: Option<(&str, u64)>) -> String {
     let (believe, know) =
-        if nodes.len() == 1 { ("believes", "does not know") } else { ("believe", "do not know") };
+        if names.len() == 1 { ("believes", "does not know") } else { ("believe", "do not know") };
     match leader {
-        Some((leader, term)) if nodes == [leader] => {
+        Some((leader, term)) if names == [leader] => {
             format!("{leader} believes that it is the leader, in term {term}.")
         }
         Some((leader, term)) => {
-            format!("{} {believe} that {leader} is the leader, in term {term}.", names(nodes))
+            format!("{} {believe} that {leader} is the leader, in term {term}.", name_list(names))
         }
-        None => format!("{} {know} of a leader.", names(nodes)),
+        None => format!("{} {know} of a leader.", name_list(names)),
     }
 }
 
@@ -94,43 +96,51 @@ pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
 /// disagree.
 fn all_views(out: &mut TextWriter, report: &MembersReport) {
     let mut rows = Vec::new();
-    let mut minorities = Vec::new();
+    let mut dissents = Vec::new();
     // The report is sorted by member, so each chunk holds all views of one member.
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
         let (common, is_disputed) = common_view(views);
         let state = if is_disputed { "disputed" } else { common.state.name() };
         rows.push(row(&common, state));
 
-        for state in MemberState::ALL.into_iter().filter(|state| *state != common.state) {
-            let observers: Vec<&str> = views
-                .iter()
-                .filter(|view| view.state == state)
-                .map(|view| &*view.as_seen_by)
-                .collect();
-            if !observers.is_empty() {
-                minorities.push(((state.name(), observers), &*views[0].id));
+        for state in MemberState::ALL {
+            let observers = observers_of(views, state);
+            if state != common.state && !observers.is_empty() {
+                dissents.push((Dissent { state, observers }, common.id.clone()));
             }
         }
     }
     out.table(["member", "state", "highest phi", "incarnation", "epoch"], 2, rows);
 
     // `leaders` has one entry for each node that was asked.
-    match &report.leaders[..] {
-        [only] => return out.line(&format!("Only {} is running.", only.node)),
-        all if minorities.is_empty() => {
-            out.line(&format!("All {} running nodes agree on who is up.", all.len()))
-        }
-        all => out.line(&format!("The {} running nodes do not agree on who is up:", all.len())),
+    if let [only] = &report.leaders[..] {
+        return out.line(&format!("Only {} is running.", only.node));
     }
-    for ((state, observers), members) in super::group_by_key(minorities) {
-        let see = if observers.len() == 1 { "sees" } else { "see" };
-        let seen = if members == observers && members.len() == 1 {
-            "itself".to_owned()
-        } else {
-            names(&members)
-        };
-        out.line(&format!("  {} {see} {seen} as {state}", names(&observers)));
+    let running = report.leaders.len();
+    if dissents.is_empty() {
+        return out.line(&format!("All {running} running nodes agree on who is up."));
     }
+
+    // Members about which the same observers hold the same dissent share a line.
+    out.line(&format!("The {running} running nodes do not agree on who is up:"));
+    for (Dissent { state, observers }, members) in super::group_by_key(dissents) {
+        let verb = if observers.len() == 1 { "sees" } else { "see" };
+        let is_about_itself = members.len() == 1 && members == observers;
+        let members = if is_about_itself { "itself".to_owned() } else { name_list(&members) };
+        out.line(&format!("  {} {verb} {members} as {}", name_list(&observers), state.name()));
+    }
+}
+
+/// A state that some observers see for a member, although the common view is another.
+#[derive(PartialEq)]
+struct Dissent<'a> {
+    state: MemberState,
+    observers: Vec<&'a str>,
+}
+
+/// Returns the names of the nodes whose view has this `state`.
+fn observers_of(views: &[MemberViewReport], state: MemberState) -> Vec<&str> {
+    views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by).collect()
 }
 
 /// Merges all `views` of one member into the state that most nodes see, with the highest numbers.
@@ -170,8 +180,8 @@ fn row(
     ]
 }
 
-fn names(nodes: &[impl Borrow<str>]) -> String {
-    first_names(nodes, MAX_NAMES)
+fn name_list(names: &[impl Borrow<str>]) -> String {
+    first_names(names, MAX_NAMES)
 }
 
 /// The most nodes that a line names.

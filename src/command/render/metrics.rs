@@ -56,32 +56,12 @@ fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
 }
 
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
-    let MetricsReport { messages, repairs, .. } = report;
     by_kind(out, &report.operations);
     if !report.nodes.is_empty() {
         by_coordinator(out, &report.nodes);
     }
 
-    let sent = grouped(messages.sent);
-    let delivered = grouped(messages.delivered);
-    let dropped = grouped(messages.dropped);
-    let in_flight = grouped(messages.in_flight);
-    let twice = if messages.duplicated > 0 {
-        grouped(messages.duplicated) + " duplicated, "
-    } else {
-        String::new()
-    };
-    out.line(&format!(
-        "Messages: {sent} sent, {twice}{delivered} delivered, {dropped} dropped, {in_flight} \
-         in flight"
-    ));
-    if let Some(queues) = &report.queues {
-        out.line(&queue_fates(queues));
-    }
-    if report.late_answers > 0 {
-        let responses = grouped(report.late_answers);
-        out.line(&format!("Responses to processes that had exited: {responses}"));
-    }
+    messages(out, report);
 
     let hits = report.cache_hits;
     let reads = hits + report.cache_misses;
@@ -92,27 +72,58 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
         share(hits, reads)
     ));
     out.line(&format!("Read repairs: {}", grouped(report.read_repairs)));
-
-    if repairs.passes > 0 {
-        let passes = counted(repairs.passes, "run");
-        let versions = counted(repairs.versions_streamed, "version");
-        let size = bytes(repairs.bytes_streamed);
-        let tombstones = counted(repairs.tombstones_collectable, "tombstone");
-        out.line(&format!("Repair: {passes}, {versions} sent ({size}), {tombstones} purged"));
-        if repairs.values_dropped > 0 {
-            out.line(&format!(
-                "Repair dropped {} that other replicas had deleted.",
-                counted(repairs.values_dropped, "value")
-            ));
-        }
-    }
-
+    repairs(out, report);
     out.line(&hints(&report.hints));
     anomalies(out, &report.anomalies, &report.conflicts, &report.skewed);
 }
 
+/// Shows what became of the messages and of the queued requests.
+fn messages(out: &mut TextWriter, report: &MetricsReport) {
+    let messages = &report.messages;
+    let sent = grouped(messages.sent);
+    let delivered = grouped(messages.delivered);
+    let dropped = grouped(messages.dropped);
+    let in_flight = grouped(messages.in_flight);
+    let duplicated = if messages.duplicated > 0 {
+        grouped(messages.duplicated) + " duplicated, "
+    } else {
+        String::new()
+    };
+    out.line(&format!(
+        "Messages: {sent} sent, {duplicated}{delivered} delivered, {dropped} dropped, {in_flight} \
+         in flight"
+    ));
+    if let Some(queues) = &report.queues {
+        out.line(&queue_outcomes(queues));
+    }
+    if report.late_answers > 0 {
+        let responses = grouped(report.late_answers);
+        out.line(&format!("Responses to processes that had exited: {responses}"));
+    }
+}
+
+/// Shows the work of anti-entropy repair, if it has run.
+fn repairs(out: &mut TextWriter, report: &MetricsReport) {
+    let repairs = &report.repairs;
+    if repairs.passes == 0 {
+        return;
+    }
+
+    let passes = counted(repairs.passes, "run");
+    let versions = counted(repairs.versions_streamed, "version");
+    let size = bytes(repairs.bytes_streamed);
+    let tombstones = counted(repairs.tombstones_collectable, "tombstone");
+    out.line(&format!("Repair: {passes}, {versions} sent ({size}), {tombstones} purged"));
+    if repairs.values_dropped > 0 {
+        out.line(&format!(
+            "Repair dropped {} that other replicas had deleted.",
+            counted(repairs.values_dropped, "value")
+        ));
+    }
+}
+
 /// Returns a line such as `Queues: 9 requests, 7 served, 2 shed, 0 waiting`.
-fn queue_fates(counts: &QueueCounts) -> String {
+fn queue_outcomes(counts: &QueueCounts) -> String {
     let drops = [
         (counts.copies, "re-sends dropped"),
         (counts.overflowed, "dropped by a full queue"),
@@ -122,7 +133,7 @@ fn queue_fates(counts: &QueueCounts) -> String {
     let drops: String = drops
         .iter()
         .filter(|(count, _)| *count > 0)
-        .map(|(count, fate)| format!("{} {fate}, ", grouped(*count)))
+        .map(|(count, reason)| format!("{} {reason}, ", grouped(*count)))
         .collect();
     let served = grouped(counts.served);
     let waiting = grouped(counts.queued);
@@ -156,7 +167,7 @@ pub(super) fn anomalies(
     skewed: &[OverruledWrite],
 ) {
     conflict_count(out, counts.conflicts);
-    latest(out, counts.conflicts, conflicts, conflict);
+    latest(out, counts.conflicts, conflicts, describe_conflict);
 
     if counts.lost_writes > 0 {
         let causes = [
@@ -172,7 +183,7 @@ pub(super) fn anomalies(
             .collect();
         out.line(&format!("Lost writes: {}", causes.join(", ")));
     }
-    latest(out, counts.lost_to_skew, skewed, lost_to_skew);
+    latest(out, counts.lost_to_skew, skewed, describe_skew);
 
     if counts.stale_reads > 0 {
         out.line(&format!("Stale reads: {}", grouped(counts.stale_reads)));
@@ -201,7 +212,7 @@ fn latest(
     }
 }
 
-fn lost_to_skew(OverruledWrite { loser, winner, before, ahead, .. }: &OverruledWrite) -> String {
+fn describe_skew(OverruledWrite { loser, winner, before, ahead, .. }: &OverruledWrite) -> String {
     let before = timespan(Duration::from(*before));
     let ahead = timespan(Duration::from(*ahead));
     let winner = format!(
@@ -211,9 +222,10 @@ fn lost_to_skew(OverruledWrite { loser, winner, before, ahead, .. }: &OverruledW
     format!("written through {} at {}, hidden by {winner}", loser.through, clock(loser.at))
 }
 
-fn conflict(OverruledWrite { loser, winner, .. }: &OverruledWrite) -> String {
+fn describe_conflict(OverruledWrite { loser, winner, .. }: &OverruledWrite) -> String {
     let describe = |write: &WriteSummary| {
-        let what = written(write, |value| format!("\"{value}\""), "a deletion", "a long value");
+        let what =
+            describe_write(write, |value| format!("\"{value}\""), "a deletion", "a long value");
         format!("{what} through {} at {}", write.through, clock(write.at))
     };
     format!("{}, hidden by {}", describe(loser), describe(winner))
@@ -226,7 +238,8 @@ pub(super) fn conflicts(out: &mut TextWriter, writes: &[OverruledWrite]) {
         let deletion = format!("the delete of {key}");
         let long_value = format!("a long value of {key}");
         for (label, write) in [("Conflict: ", loser), ("Hidden by:", winner)] {
-            let what = written(write, |value| format!("{key} = {value}"), &deletion, &long_value);
+            let what =
+                describe_write(write, |value| format!("{key} = {value}"), &deletion, &long_value);
             out.line(&format!(
                 "{label} {what}, acknowledged by {} at {} s",
                 write.through,
@@ -242,7 +255,7 @@ pub(super) fn conflicts(out: &mut TextWriter, writes: &[OverruledWrite]) {
 /// Shows the write that a stale read missed, and the conflicts that the read resolved.
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
-        let what = written(&missed.write, |value| value, "a delete", "a newer value");
+        let what = describe_write(&missed.write, |value| value, "a delete", "a newer value");
         out.line(&match missed.before.map(Duration::from) {
             Some(Duration::ZERO) => {
                 format!("This read is stale: {what} was acknowledged just before.")
@@ -258,7 +271,7 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
 
 /// Describes a write by its value, as a deletion, or as a value that was too long to keep in the
 /// report.
-fn written(
+fn describe_write(
     write: &WriteSummary,
     value: impl FnOnce(String) -> String,
     deletion: &str,

@@ -13,7 +13,7 @@ pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option
     let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
         [
             node.id.clone(),
-            node.zone.as_ref().map_or(String::new(), Zone::to_string),
+            node.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
             state(node),
             grouped(node.tokens.into()),
             percent(*primary),
@@ -97,10 +97,14 @@ fn operations(
 
 /// Returns a node's state, with its other faults in parentheses.
 pub(super) fn state(node: &NodeReport) -> String {
-    let is_the_state =
-        |fault: &Fault| node.state == NodeState::Paused && matches!(fault, Fault::Pause { .. });
-    let faults: Vec<String> =
-        node.faults.iter().filter(|fault| !is_the_state(fault)).map(Fault::short).collect();
+    let mut faults = Vec::new();
+    for fault in &node.faults {
+        let repeats_state = node.state == NodeState::Paused && matches!(fault, Fault::Pause { .. });
+        if !repeats_state {
+            faults.push(fault.short());
+        }
+    }
+
     if faults.is_empty() {
         node.state.to_string()
     } else {

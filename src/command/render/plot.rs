@@ -1,5 +1,9 @@
 //! Plots for the terminal. Curves are drawn in Braille dots, and letters tell them apart without
 //! colour.
+//!
+//! [`PlotLayout`] maps the data to *places* from 0 to 1 on each axis. A [`Canvas`] maps places to
+//! character cells, each a Braille pattern of two by four dots. Bands, curves and letters are drawn
+//! onto it in that order, and then it is written row by row with the axes around it.
 
 use std::ops::RangeInclusive;
 
@@ -147,16 +151,16 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
 /// Returns a row with a band of `length` columns from `start`, and its label where there is room.
 fn band_label(start: usize, length: usize, label: &str, width: usize) -> String {
     // Beside the band, a label needs a space. Inside, it needs a space and a shade on each side.
-    let left = start - 1;
-    let right = width.saturating_sub(start + length + 1);
-    let inside = length.saturating_sub(4);
-    let label = clipped(label, left.max(right).max(inside));
+    let room_left = start - 1;
+    let room_right = width.saturating_sub(start + length + 1);
+    let room_inside = length.saturating_sub(4);
+    let label = clipped(label, room_left.max(room_right).max(room_inside));
 
     let needed = measure_text_width(&label);
-    if needed <= right {
+    if needed <= room_right {
         format!("{:start$}{} {label}", "", shading(length))
-    } else if needed <= left {
-        let indent = left - needed;
+    } else if needed <= room_left {
+        let indent = room_left - needed;
         format!("{:indent$}{label} {}", "", shading(length))
     } else {
         let rest = length.saturating_sub(needed + 3);
@@ -274,7 +278,7 @@ impl Pen {
     }
 }
 
-/// Returns the index of the cell at a `place` from 0 to 1, among so many `cells`.
+/// Returns the index of the cell at a `place` from 0 to 1, in a line of this many `cells`.
 fn nearest(place: f64, cells: usize) -> usize {
     (place * (cells - 1) as f64).round() as usize
 }

@@ -65,12 +65,12 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     };
 
     // The list goes beside the circle if there is room, or else below it.
-    let left = rows.iter().map(row_width).max().unwrap_or(0) + GAP;
-    let right = walk.iter().map(row_width).max().unwrap_or(0);
-    if left + right <= width && walk.len() <= rows.len() {
+    let circle_width = rows.iter().map(row_width).max().unwrap_or(0) + GAP;
+    let list_width = walk.iter().map(row_width).max().unwrap_or(0);
+    if circle_width + list_width <= width && walk.len() <= rows.len() {
         let top = (rows.len() - walk.len()) / 2;
         for (row, entry) in rows[top..].iter_mut().zip(walk) {
-            row.push((Style::new(), " ".repeat(left - row_width(row))));
+            row.push((Style::new(), " ".repeat(circle_width - row_width(row))));
             row.extend(entry);
         }
     } else {
@@ -99,9 +99,9 @@ fn draw_circle(ring: &RingReport, key: Option<&Key>, width: usize) -> Vec<Row> {
     }
     for token in &ring.tokens {
         // The first replica of a token is the node that the token belongs to.
-        let Some(node) = token.replicas.first() else { continue };
-        let label = clipped(node, label_width);
-        marks.push(Mark { hash: token.token, symbol: 'o', label, style: colour(ring, node) });
+        let Some(node_name) = token.replicas.first() else { continue };
+        let label = clipped(node_name, label_width);
+        marks.push(Mark { hash: token.token, symbol: 'o', label, style: colour(ring, node_name) });
     }
     circle::draw(marks, '·', &[])
 }
@@ -111,14 +111,14 @@ fn walk_rows(ring: &RingReport, key: &Key, width: usize) -> Vec<Row> {
     let steps = walk(ring, key);
     let name_width = width.saturating_sub(widest(steps.iter().map(|step| &step.role)) + 4);
     let names: Vec<String> =
-        steps.iter().map(|step| clipped(&with_zone(ring, step.node), name_width)).collect();
+        steps.iter().map(|step| clipped(&with_zone(ring, step.name), name_width)).collect();
     let name_width = widest(&names);
 
     let key = clipped(&escape::word(key.bytes()), MAX_LABEL);
     let mut rows = vec![vec![(Style::new(), format!("Clockwise from {key}:"))]];
     for (step, name) in steps.into_iter().zip(names) {
         let (name_style, role_style) = if step.is_replica {
-            (colour(ring, step.node), Style::new())
+            (colour(ring, step.name), Style::new())
         } else {
             (Style::new().dimmed(), Style::new().dimmed())
         };
@@ -129,7 +129,7 @@ fn walk_rows(ring: &RingReport, key: &Key, width: usize) -> Vec<Row> {
 
 /// A virtual node on the way from a key to its last replica.
 struct Step<'a> {
-    node: &'a str,
+    name: &'a str,
     role: String,
     is_replica: bool,
 }
@@ -145,24 +145,23 @@ fn walk<'a>(ring: &'a RingReport, key: &Key) -> Vec<Step<'a>> {
 
     // With zones, a node that is skipped on the first lap may be chosen on the second.
     for token in clockwise.take(2 * ring.tokens.len()) {
-        let (Some(node), Some(wanted)) = (token.replicas.first(), replicas.get(found)) else {
-            break;
-        };
-        if node == wanted {
+        let Some(next_replica) = replicas.get(found) else { break };
+        let Some(name) = token.replicas.first() else { break };
+        if name == next_replica {
             let role = if found == 0 { "primary" } else { "replica" };
-            steps.push(Step { node, role: role.to_owned(), is_replica: true });
+            steps.push(Step { name, role: role.to_owned(), is_replica: true });
             found += 1;
             skipped = 0;
             continue;
         }
 
+        // The first skip after a replica gets a step, and further skips are counted in its role.
         skipped += 1;
-        match steps.last_mut() {
-            Some(last) if skipped > 1 => last.role = format!("and {} more skipped", skipped - 1),
-            _ => {
-                let why = if replicas[..found].contains(node) { "node" } else { "zone" };
-                steps.push(Step { node, role: format!("skipped (same {why})"), is_replica: false });
-            }
+        if skipped == 1 {
+            let reason = if replicas[..found].contains(name) { "node" } else { "zone" };
+            steps.push(Step { name, role: format!("skipped (same {reason})"), is_replica: false });
+        } else if let Some(last) = steps.last_mut() {
+            last.role = format!("and {} more skipped", skipped - 1);
         }
     }
     steps
@@ -176,13 +175,11 @@ fn summary(ring: &RingReport) -> String {
         nodes += &format!(" in {} zones", zones.len());
     }
 
-    let vnodes = match &ring.owners[..] {
-        [first, others @ ..]
-            if !others.is_empty() && others.iter().all(|other| other.tokens == first.tokens) =>
-        {
-            counted(first.tokens.into(), "virtual node") + " each"
-        }
-        _ => counted(ring.tokens.len() as u64, "virtual node"),
+    let has_equal_vnodes = ring.owners.windows(2).all(|pair| pair[0].tokens == pair[1].tokens);
+    let vnodes = if ring.owners.len() > 1 && has_equal_vnodes {
+        counted(ring.owners[0].tokens.into(), "virtual node") + " each"
+    } else {
+        counted(ring.tokens.len() as u64, "virtual node")
     };
     let replicas = ring.tokens.first().map_or(0, |token| token.replicas.len());
     format!("{nodes} with {vnodes}, and {} per key", counted(replicas as u64, "replica"))
@@ -203,16 +200,16 @@ fn shares(ring: &RingReport) -> String {
 }
 
 /// Returns `node1`, or `node1 (a)` if there are zones.
-fn with_zone(ring: &RingReport, node: &str) -> String {
-    let owner = ring.owners.iter().find(|owner| owner.id == node);
+fn with_zone(ring: &RingReport, name: &str) -> String {
+    let owner = ring.owners.iter().find(|owner| owner.id == name);
     match owner.and_then(|owner| owner.zone.as_ref()) {
-        Some(zone) => format!("{node} ({zone})"),
-        None => node.to_owned(),
+        Some(zone) => format!("{name} ({zone})"),
+        None => name.to_owned(),
     }
 }
 
-fn colour(ring: &RingReport, node: &str) -> Style {
-    let index = ring.owners.iter().take_while(|owner| owner.id != node).count();
+fn colour(ring: &RingReport, name: &str) -> Style {
+    let index = ring.owners.iter().take_while(|owner| owner.id != name).count();
     COLOURS[index % COLOURS.len()].on_default()
 }
 

@@ -117,7 +117,9 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, verb: &str) {
     out.line(&line);
     transfers(out, &report.pairs, "copy");
 
-    if let Some(keys @ 1..) = report.between_others {
+    if let Some(keys) = report.between_others
+        && keys > 0
+    {
         out.line(&format!("{verb} {} needlessly between other nodes.", counted(keys, "key")));
     }
     if report.copied > 0 && !report.named_keys.is_empty() {

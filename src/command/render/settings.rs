@@ -72,8 +72,8 @@ fn meaning(setting: Setting) -> String {
             format!("Each node serves {} per second", counted(rate, "request"))
         }
         Setting::Capacity(None) => "Nodes never get busy".to_owned(),
-        Setting::Queue(places) => {
-            format!("{} can wait at a busy node", counted(places as u64, "request"))
+        Setting::Queue(length) => {
+            format!("{} can wait at a busy node", counted(length as u64, "request"))
         }
         Setting::Shed(Some(_)) => format!("A queue drops requests that are older than {value}"),
         Setting::Shed(None) => "There is no load shedding".to_owned(),

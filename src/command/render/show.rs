@@ -18,21 +18,38 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
         counted(stats.nodes.len() as u64, "node")
     ));
 
+    bar_chart(out, stats);
+    out.dim(&format!("{PRIMARY} primary copies   {OTHER} other copies"));
+
+    if let Some(counts) = stats.availability
+        && counts.keys > 0
+    {
+        availability(out, counts);
+    }
+}
+
+/// Writes a row of titles, then for each node its name, its bar, its numbers and its state.
+fn bar_chart(out: &mut TextWriter, stats: &StatsReport) {
     let labels = column("node", stats.nodes.iter().map(|node| node.id.clone()));
     let states = column("", stats.nodes.iter().map(unusual_state));
     let mut numbers = number_columns(stats);
 
     // On a narrow terminal, drop columns from the right to preserve the minimum bar length.
-    let used = |numbers: &[Vec<String>]| -> usize {
+    let text_width = |numbers: &[Vec<String>]| -> usize {
         numbers.iter().chain([&labels, &states]).map(|cells| widest(cells) + 2).sum()
     };
-    while out.style.terminal && numbers.len() > 1 && used(&numbers) + MIN_BAR > out.style.width {
+    while out.style.terminal
+        && numbers.len() > 1
+        && text_width(&numbers) + MIN_BAR > out.style.width
+    {
         numbers.pop();
     }
-    let room = out.style.width.saturating_sub(used(&numbers)).clamp(MIN_BAR, MAX_BAR);
-    // It is at least 1, because `bar` divides by it.
+
+    // The bars get the remaining width.
+    let bar_width = out.style.width.saturating_sub(text_width(&numbers)).clamp(MIN_BAR, MAX_BAR);
+    // `fullest` is at least 1, because `bar` divides by it.
     let fullest = stats.nodes.iter().map(|node| node.keys).fold(1, u64::max);
-    let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, room)));
+    let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, bar_width)));
 
     let label = widest(&labels);
     let widths: Vec<_> = numbers.iter().map(widest).collect();
@@ -41,14 +58,8 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
         for (column, width) in numbers.iter().zip(&widths) {
             cells += &format!("  {:>width$}", column[row]);
         }
-        let line = format!("{:label$}  {bar:room$}{cells}  {}", labels[row], states[row]);
+        let line = format!("{:label$}  {bar:bar_width$}{cells}  {}", labels[row], states[row]);
         out.row(line.trim_end());
-    }
-    out.dim(&format!("{PRIMARY} primary copies   {OTHER} other copies"));
-    if let Some(counts) = stats.availability
-        && counts.keys > 0
-    {
-        availability(out, counts);
     }
 }
 
@@ -71,13 +82,14 @@ fn availability(out: &mut TextWriter, counts: Availability) {
 
 /// Returns the columns to the right of the bars, the most important first.
 fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
-    let known =
-        |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
-    let copies = stats.nodes.iter().map(|node| known(node.keys, node.state == NodeState::Down));
-    let primaries = stats
-        .nodes
-        .iter()
-        .map(|node| known(node.primaries, node.state == NodeState::Down && stats.is_partial));
+    let mut copies = Vec::new();
+    let mut primaries = Vec::new();
+    for node in &stats.nodes {
+        let is_down = node.state == NodeState::Down;
+        let lacks_primaries = is_down && stats.is_partial;
+        copies.push(if is_down { "?".to_owned() } else { grouped(node.keys) });
+        primaries.push(if lacks_primaries { "?".to_owned() } else { grouped(node.primaries) });
+    }
 
     let mut columns = vec![column("copies", copies), column("primaries", primaries)];
     if !stats.is_partial {
@@ -100,17 +112,18 @@ fn unusual_state(node: &NodeReport) -> String {
     }
 }
 
-/// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least
-/// one cell.
-fn bar(node: &NodeReport, fullest: u64, room: usize) -> String {
-    let cells = |keys: u64| (u128::from(keys) * room as u128).div_ceil(fullest.into()) as usize;
+/// Returns a bar that has `bar_width` cells for `fullest` copies. A part that is not empty gets
+/// at least one cell.
+fn bar(node: &NodeReport, fullest: u64, bar_width: usize) -> String {
+    let cells =
+        |keys: u64| (u128::from(keys) * bar_width as u128).div_ceil(fullest.into()) as usize;
     let primary = cells(node.primaries.min(node.keys));
     PRIMARY.repeat(primary) + &OTHER.repeat(cells(node.keys) - primary)
 }
 
 /// Lists the first keys of a node.
-pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], others: &[Vec<u8>]) {
-    out.lead(&format!("{node} holds {}.", counted((primaries.len() + others.len()) as u64, "key")));
+pub(super) fn node(out: &mut TextWriter, name: &str, primaries: &[Vec<u8>], others: &[Vec<u8>]) {
+    out.lead(&format!("{name} holds {}.", counted((primaries.len() + others.len()) as u64, "key")));
     for (keys, role) in [(primaries, "as the primary"), (others, "as another replica")] {
         if keys.is_empty() {
             continue;
@@ -130,18 +143,18 @@ pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], othe
         }
     }
     if primaries.len().max(others.len()) > MAX_KEYS {
-        out.dim(&format!("`keys {node}` lists them all."));
+        out.dim(&format!("`keys {name}` lists them all."));
     }
 }
 
 /// Shows what each replica holds, and marks those that are behind the others.
 pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verbose: bool) {
-    let name = escape::word(key);
+    let key = escape::word(key);
     let is_absent = copies.iter().all(|copy| copy.state == CopyState::Missing);
     if is_absent {
-        out.lead(&format!("No replica has the key {name}."));
+        out.lead(&format!("No replica has the key {key}."));
     } else {
-        out.lead(&format!("The replicas of {name}:"));
+        out.lead(&format!("The replicas of {key}:"));
     }
 
     let newest = copies.iter().filter_map(|copy| copy.version).max();

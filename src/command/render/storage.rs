@@ -25,11 +25,14 @@ struct Row {
 
 pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let LogReport { node, size, progress, .. } = report;
-    let synced = match progress.synced {
-        _ if report.records == 0 => String::new(),
-        0 => ", none synced".to_owned(),
-        synced if synced >= progress.appended => ", all synced".to_owned(),
-        synced => format!(", synced through record {}", grouped(synced)),
+    let synced = if report.records == 0 {
+        String::new()
+    } else if progress.synced == 0 {
+        ", none synced".to_owned()
+    } else if progress.synced >= progress.appended {
+        ", all synced".to_owned()
+    } else {
+        format!(", synced through record {}", grouped(progress.synced))
     };
     let state = if report.state == NodeState::Down { " (down)" } else { "" };
     let segments = counted(size.segments as u64, "segment");
@@ -123,7 +126,7 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
             NodeState::Paused | NodeState::ReadOnly | NodeState::Stopped => {
                 format!("{} does not sync while it is {}.", report.node, report.state.name())
             }
-            _ => policy(report.sync),
+            _ => describe_policy(report.sync),
         });
     }
     if written < appended {
@@ -134,16 +137,21 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
     }
 }
 
-fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: last }: &LogLoss) {
-    let crash =
-        format!("in the {} at {}", if *power_loss { "power loss" } else { "crash" }, clock(*at));
+/// Reports the records that the last crash has lost, and lists the last of them.
+fn lost(out: &mut TextWriter, loss: &LogLoss) {
+    let LogLoss { at, power_loss, after, count, records: last } = loss;
+    let cause = if *power_loss { "power loss" } else { "crash" };
+    let crash = format!("in the {cause} at {}", clock(*at));
     if *count == 0 {
         return out.line(&format!("No records were lost {crash}."));
     }
-    let end = match last.len() as u64 {
-        0 => ".",
-        shown if shown < *count => ", ending in:",
-        _ => ":",
+
+    let end = if last.is_empty() {
+        "."
+    } else if (last.len() as u64) < *count {
+        ", ending in:"
+    } else {
+        ":"
     };
     out.line(&format!(
         "Lost {} after record {} {crash}{end}",
@@ -161,9 +169,9 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
         parts.push(format!("can free {records} ({})", bytes(report.obsolete_bytes)));
     }
     // Compaction preserves sequence numbers.
-    let merged = report.progress.appended.saturating_sub(report.records);
-    if merged > 0 {
-        parts.push(format!("has freed {}", counted(merged, "record")));
+    let freed = report.progress.appended.saturating_sub(report.records);
+    if freed > 0 {
+        parts.push(format!("has freed {}", counted(freed, "record")));
     }
     if !parts.is_empty() {
         out.dim(&format!("Compaction {}.", parts.join(", and ")));
@@ -179,7 +187,7 @@ fn records(after: u64, last: u64) -> String {
     }
 }
 
-fn policy(sync: SyncPolicy) -> String {
+fn describe_policy(sync: SyncPolicy) -> String {
     let always = "`config sync always` syncs before each response.";
     match sync {
         SyncPolicy::Always => "A write is acknowledged only after its sync.".to_owned(),
@@ -191,7 +199,7 @@ fn policy(sync: SyncPolicy) -> String {
 }
 
 pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
-    let node = &report.node;
+    let name = &report.node;
     let CacheStats { hits, misses, evictions, entries, limit, .. } = report.stats;
     let len = entries as u64;
     let capacity = limit.capacity() as u64;
@@ -199,7 +207,7 @@ pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
     let misses = format!("{} {}", grouped(misses), if misses == 1 { "miss" } else { "misses" });
     let counts = format!("{}, {misses}, {evictions}", counted(hits, "hit"));
     out.lead(&format!(
-        "{node} caches {} of {} ({counts}).",
+        "{name} caches {} of {} ({counts}).",
         grouped(len),
         counted(capacity, "value")
     ));
@@ -210,6 +218,7 @@ pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
     }
 }
 
+/// Lists the cached values, the most recently used first.
 fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &CacheReport) {
     let Some(oldest) = oldest else { return };
     let mut rows = Vec::new();
@@ -262,9 +271,9 @@ fn key_word(key: &Key) -> String {
 fn list(out: &mut TextWriter, rows: Vec<Row>) {
     let number_width = widest(rows.iter().map(|row| &row.number)).max(MIN_NUMBER_WIDTH);
     let remark_width = widest(rows.iter().map(|row| &row.remark));
-    let room = out.style.width.saturating_sub(number_width + remark_width + 4);
+    let available = out.style.width.saturating_sub(number_width + remark_width + 4);
     let content_width =
-        widest(rows.iter().map(|row| &row.content)).min(room.max(MIN_CONTENT_WIDTH));
+        widest(rows.iter().map(|row| &row.content)).min(available.max(MIN_CONTENT_WIDTH));
 
     for Row { number, content, remark, is_dim } in rows {
         let content = clipped(&content, content_width);
@@ -314,7 +323,7 @@ pub(super) fn traced(
         ));
     }
     if !appends.is_empty() {
-        out.dim(&policy(*sync));
+        out.dim(&describe_policy(*sync));
     }
     // A session's first put often overlaps the election's fsyncs.
     if *sync != SyncPolicy::Always && appends.iter().any(|append| append.synced.is_some()) {

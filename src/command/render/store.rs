@@ -30,8 +30,8 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
             );
             line(format!("{leader} is the leader."), fields)
         }
-        StoreResponse::Resumed(node) => {
-            line(format!("{node} is up."), with_unknown(("node", node.clone().into()), &["waited"]))
+        StoreResponse::Resumed(name) => {
+            line(format!("{name} is up."), with_unknown(("node", name.clone().into()), &["waited"]))
         }
         StoreResponse::Waited(duration) => line(
             format!("Waited {}.", timespan(*duration)),
@@ -68,10 +68,12 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
         rows.push(row(node, known, &unknown));
     }
 
-    let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
-    let copies = if told.is_empty() { None } else { Some(told.iter().sum::<u64>()) };
+    let key_counts: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
+    let copies = if key_counts.is_empty() { None } else { Some(key_counts.iter().sum::<u64>()) };
     let headline = match copies {
-        Some(copies) => format!("{} on {}.", counted(copies, "copy"), plural(told.len(), "node")),
+        Some(copies) => {
+            format!("{} on {}.", counted(copies, "copy"), plural(key_counts.len(), "node"))
+        }
         None => "No node reported its number of copies.".to_owned(),
     };
     let fields =
@@ -94,10 +96,12 @@ fn row(node: &ServerReport, known: Vec<Figure>, unknown: &[&'static str]) -> Vec
 }
 
 fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Findings {
-    let state = match &heads[..] {
-        _ if !has_primaries => format!("The leader is {}", list(heads)),
-        [primary] => format!("The primary is {primary}"),
-        _ => format!("The primaries are {}", list(heads)),
+    let state = if !has_primaries {
+        format!("The leader is {}", list(heads))
+    } else if let [primary] = &heads[..] {
+        format!("The primary is {primary}")
+    } else {
+        format!("The primaries are {}", list(heads))
     };
     line(
         format!("{state}, after {}.", timespan(*took)),
@@ -105,30 +109,26 @@ fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Fi
     )
 }
 
-pub(super) fn started(node: &str, answers: bool) -> Findings {
+/// Describes a node that `restart` has started.
+pub(super) fn started(name: &str, answers: bool) -> Findings {
     let state = if answers {
         "is up"
     } else {
         "is running, but does not respond yet. It may be waiting for a majority"
     };
     line(
-        format!("{node} {state}."),
-        vec![("node", node.into()), ("records", Value::Null), ("answers", answers.into())],
+        format!("{name} {state}."),
+        vec![("node", name.into()), ("records", Value::Null), ("answers", answers.into())],
     )
 }
 
+/// Describes a node that was added or removed, and compares the keys that moved with kvsim's ring.
 pub(super) fn changed(report: &ServerChangeReport) -> Findings {
-    let ServerChangeReport {
-        ref node,
-        ref address,
-        keys,
-        moved,
-        on_ring,
-        replicas,
-        ref followers,
-        ..
-    } = *report;
-    let verb = if address.is_some() { "added" } else { "removed" };
+    let name = &report.node;
+    // Only a node that was added has an address.
+    let verb = if report.address.is_some() { "added" } else { "removed" };
+
+    let ServerChangeReport { keys, moved, on_ring, replicas, .. } = *report;
     let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
     let copied = format!(
         "{} of {} got a new replica ({}).",
@@ -138,14 +138,20 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
     );
     let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
     let on_our_ring = format!("On {ring}, it would be {} ({}).", grouped(on_ring), share(on_ring));
-    let mut remarks = vec![copied, on_our_ring];
-    if let Some(address) = address {
-        remarks.push(format!("{node} listens on {address}."));
-    }
-    if !followers.is_empty() {
-        remarks.push(format!("Also {verb} its replicas: {}.", list(followers)));
-    }
 
+    let mut remarks = vec![copied, on_our_ring];
+    if let Some(address) = &report.address {
+        remarks.push(format!("{name} listens on {address}."));
+    }
+    if !report.followers.is_empty() {
+        remarks.push(format!("Also {verb} its replicas: {}.", list(&report.followers)));
+    }
+    Findings { remarks, ..line(format!("Node {verb}: {name}"), change_fields(report)) }
+}
+
+/// Returns the JSON fields of a node that was added or removed.
+fn change_fields(report: &ServerChangeReport) -> Vec<(&'static str, Value)> {
+    let name = &report.node;
     let unknown = [
         "tokens",
         "copied",
@@ -157,19 +163,19 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
         "epoch",
         "new_primaries",
     ];
-    let mut fields = with_unknown(("node", node.clone().into()), &unknown);
+    let mut fields = with_unknown(("node", name.clone().into()), &unknown);
     fields.extend([
         ("moved_keys", report.changed.into()),
         ("minimum", report.minimum.into()),
         ("took_us", report.took.as_micros().into()),
-        ("keys", keys.into()),
-        ("on_ring", on_ring.into()),
-        ("replicas", followers.clone().into()),
+        ("keys", report.keys.into()),
+        ("on_ring", report.on_ring.into()),
+        ("replicas", report.followers.clone().into()),
     ]);
-    if address.is_none() {
-        fields.extend(with_unknown(("nodes", vec![node.clone()].into()), &["lost_keys", "lost"]));
+    if report.address.is_none() {
+        fields.extend(with_unknown(("nodes", vec![name.clone()].into()), &["lost_keys", "lost"]));
     }
-    Findings { remarks, ..line(format!("Node {verb}: {node}"), fields) }
+    fields
 }
 
 /// Returns the `known` field, and a null for each of the `unknown` ones.

@@ -259,7 +259,8 @@ fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutRespons
     let shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
     let mut line = write_heading("PUT", report);
     line.extend([" = ", &shown]);
-    if shown.len() < value.len() || shown.len() < escape::printable(value).len() {
+    let is_cut = shown.len() < value.len() || shown.len() < escape::printable(value).len();
+    if is_cut {
         line.extend([" (", &bytes(value.len() as u64), ")"]);
     }
     out.line(&line);
@@ -302,14 +303,15 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     }
     line.extend([" in ", &timespan(report.took.into())]);
 
-    let left_out = left_out(report, &stored_on, unnamed == 0 && out.base == TimeBase::Virtual);
+    let is_complete = unnamed == 0 && out.base == TimeBase::Virtual;
+    let left_out = left_out(report, &stored_on, is_complete);
     if !left_out.is_empty() {
         line += &format!(" ({left_out})");
     }
     line.push('.');
 
     let hinted: Vec<&str> =
-        report.hinted.iter().map(|node| &**node).filter(|node| !stored_on.contains(node)).collect();
+        report.hinted.iter().map(|name| &**name).filter(|name| !stored_on.contains(name)).collect();
     if !hinted.is_empty() {
         line += &format!(" Kept a hint for {}.", listed(&hinted));
     }
@@ -331,13 +333,13 @@ fn left_out(report: &WriteReport, stored_on: &[&str], is_complete: bool) -> Stri
     let mut unreachable = Vec::new();
     let mut dead = Vec::new();
     let mut unconfirmed = Vec::new();
-    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_ref())) {
-        if let Some(absence) = report.unreachable.iter().find(|(other, _)| other == node) {
+    for name in report.replicas.iter().filter(|name| !stored_on.contains(&name.as_ref())) {
+        if let Some(absence) = report.unreachable.iter().find(|(other, _)| other == name) {
             unreachable.push(absence.clone());
-        } else if report.hinted.contains(node) {
-            dead.push(&**node);
+        } else if report.hinted.contains(name) {
+            dead.push(&**name);
         } else if is_complete {
-            unconfirmed.push(&**node);
+            unconfirmed.push(&**name);
         }
     }
 
@@ -382,10 +384,12 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
     let mut from: Vec<String> = read.acks.iter().map(ToString::to_string).collect();
-    match (from.first_mut(), read.source) {
-        (Some(first), Some(ValueSource::Cache)) => *first += " (cache hit)",
-        (Some(first), Some(ValueSource::Disk)) => *first += " (cache miss)",
-        _ => {}
+    if let Some(first) = from.first_mut() {
+        match read.source {
+            Some(ValueSource::Cache) => *first += " (cache hit)",
+            Some(ValueSource::Disk) => *first += " (cache miss)",
+            _ => {}
+        }
     }
 
     let mut line = format!("Read from {} in {}.", listed(&from), timespan(read.took.into()));
@@ -453,26 +457,26 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
 
 fn killed(
     out: &mut TextWriter,
-    node: &str,
+    name: &str,
     power_loss: Option<&PowerLossReport>,
     orphans: &[InFlightReport],
 ) {
     let Some(power_loss) = power_loss else {
-        out.lead(&format!("{node} is down."));
+        out.lead(&format!("{name} is down."));
         return super::in_flight::orphans(out, orphans);
     };
 
-    out.lead(&format!("{node} lost power and is down."));
+    out.lead(&format!("{name} lost power and is down."));
     super::in_flight::orphans(out, orphans);
     match power_loss.unsynced_bytes {
         0 if power_loss.syncs_always => {
             out.dim("Its log was synced, so no acknowledged write is lost.")
         }
         0 => out.dim(&format!(
-            "Its log was synced, so no acknowledged write is lost, but {node} cannot know that."
+            "Its log was synced, so no acknowledged write is lost, but {name} cannot know that."
         )),
         size => out.line(&format!(
-            "{} of its log were not synced and may be lost (see `log {node}`).",
+            "{} of its log were not synced and may be lost (see `log {name}`).",
             bytes(size)
         )),
     }
@@ -487,15 +491,16 @@ fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
     }
 }
 
-fn restarted(out: &mut TextWriter, node: &str, records: u64) {
-    out.lead(&format!("{node} is up, and recovered {} from its log.", counted(records, "record")));
+fn restarted(out: &mut TextWriter, name: &str, records: u64) {
+    out.lead(&format!("{name} is up, and recovered {} from its log.", counted(records, "record")));
 }
 
 fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
     for command in commands.iter().take(MAX_UNDONE) {
         out.row(&format!("{verb}: {command}"));
     }
-    if let more @ 1.. = commands.len().saturating_sub(MAX_UNDONE) {
+    if commands.len() > MAX_UNDONE {
+        let more = commands.len() - MAX_UNDONE;
         out.dim(&format!("and {}", counted(more as u64, "more command")));
     }
 }
@@ -512,8 +517,8 @@ fn events(out: &mut TextWriter, events: &[EventReport]) {
     let width =
         events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
     list(out, events, "event", |EventReport { at, node, kind, detail }| {
-        let node = node.as_deref().unwrap_or("-");
-        format!("{}  {node:<width$}  {kind:<9} {detail}", precise_clock(*at)).trim_end().to_owned()
+        let name = node.as_deref().unwrap_or("-");
+        format!("{}  {name:<width$}  {kind:<9} {detail}", precise_clock(*at)).trim_end().to_owned()
     });
 }
 

@@ -17,79 +17,82 @@ pub(crate) struct Tip {
     pub text: String,
 }
 
+impl Tip {
+    fn new(subject: &'static str, text: impl Into<String>) -> Tip {
+        Tip { subject, text: text.into() }
+    }
+}
+
 /// Returns the tip that goes with the response of a simulated cluster, if there is one.
 pub(crate) fn tip(response: &Response) -> Option<Tip> {
-    let (subject, text) = match response {
-        Response::Put(PutResponse { ttl: Some(ttl), .. }) => (
-            "ttl",
-            format!(
-                "time stands still between commands, so run `advance {}` to let the key expire",
-                duration_literal(*ttl)
-            ),
-        ),
-        Response::Put(PutResponse { report, .. }) => return put_tip(report),
-        Response::Admin(AdminResult::Added(report))
-            if report.is_counted() && report.copies < FEW_COPIES =>
-        {
-            (
-                "join",
-                "run `fill 1000` before the next `addnode`, to see how few keys move".to_owned(),
-            )
+    match response {
+        Response::Put(PutResponse { ttl: Some(ttl), .. }) => {
+            let ttl = duration_literal(*ttl);
+            let text = format!(
+                "time stands still between commands, so run `advance {ttl}` to let the key expire"
+            );
+            Some(Tip::new("ttl", text))
         }
-        Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report))
-            if report.new_primaries.is_some() =>
-        {
-            (
-                "ring change",
-                "`help vnode` explains virtual nodes, and `help hashing` explains hash mod N"
-                    .to_owned(),
-            )
-        }
+        Response::Put(PutResponse { report, .. }) => put_tip(report),
+        Response::Admin(result) => ring_change_tip(result),
         Response::Show(stats) if stats.keys == 0 && !stats.nodes.is_empty() => {
-            ("fill", "`fill 1000` writes a thousand keys".to_owned())
+            Some(Tip::new("fill", "`fill 1000` writes a thousand keys"))
         }
-        Response::Ring { ring, tokens: false, .. } if ring.tokens.len() > MAX_TOKENS => {
-            ("ring", "to see every virtual node, start `kvsim --ephemeral --vnodes 2`".to_owned())
-        }
-        Response::Killed { node, .. } => (
-            "kill",
-            format!("`advance 10s` lets the others notice, and `restart {node}` brings it back"),
+        Response::Ring { ring, tokens: false, .. } if ring.tokens.len() > MAX_TOKENS => Some(
+            Tip::new("ring", "to see every virtual node, start `kvsim --ephemeral --vnodes 2`"),
         ),
-        Response::Zone { zone, results, .. } if results.iter().all(is_killed) => (
-            "kill zone",
-            format!(
+        Response::Killed { node, .. } => {
+            let text = format!(
+                "`advance 10s` lets the others notice, and `restart {node}` brings it back"
+            );
+            Some(Tip::new("kill", text))
+        }
+        Response::Zone { zone, results, .. } if results.iter().all(is_killed) => {
+            let text = format!(
                 "`show` counts the keys without a quorum, and `restart zone:{zone}` ends the outage"
-            ),
-        ),
-        Response::ClientsStarted { options, .. } => {
-            // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
-            let long_enough = if options.duration == Duration::MAX {
-                Duration::from_secs(60)
-            } else {
-                options.duration + Duration::SECOND
-            };
-            (
-                "clients",
-                format!(
-                    "clients work only while time passes, so run `advance {}`",
-                    duration_literal(long_enough)
-                ),
-            )
+            );
+            Some(Tip::new("kill zone", text))
         }
+        Response::ClientsStarted { options, .. } => Some(clients_tip(options.duration)),
         // Only the clients of a simulated cluster count stale reads.
         Response::ClientsEnded(report)
             if report.stale.is_some() && report.total.busiest.is_none() =>
         {
-            (
-                "capacity",
-                "nodes never get busy until you limit them, as with `config capacity 1000`"
-                    .to_owned(),
-            )
+            let text = "nodes never get busy until you limit them, as with `config capacity 1000`";
+            Some(Tip::new("capacity", text))
         }
-        Response::Faulted(report) if report.is_on => return fault_tip(&report.fault),
-        _ => return None,
+        Response::Faulted(report) if report.is_on => fault_tip(&report.fault),
+        _ => None,
+    }
+}
+
+fn ring_change_tip(result: &AdminResult) -> Option<Tip> {
+    match result {
+        AdminResult::Added(report) if report.is_counted() && report.copies < FEW_COPIES => {
+            let text = "run `fill 1000` before the next `addnode`, to see how few keys move";
+            Some(Tip::new("join", text))
+        }
+        AdminResult::Added(report) | AdminResult::Removed(report)
+            if report.new_primaries.is_some() =>
+        {
+            let text =
+                "`help vnode` explains virtual nodes, and `help hashing` explains hash mod N";
+            Some(Tip::new("ring change", text))
+        }
+        _ => None,
+    }
+}
+
+/// Says how far to advance time for clients that run for `duration`.
+fn clients_tip(duration: Duration) -> Tip {
+    // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
+    let wait = if duration == Duration::MAX {
+        Duration::from_secs(60)
+    } else {
+        duration + Duration::SECOND
     };
-    Some(Tip { subject, text })
+    let wait = duration_literal(wait);
+    Tip::new("clients", format!("clients work only while time passes, so run `advance {wait}`"))
 }
 
 fn is_killed(node: &NodeResult) -> bool {
@@ -118,8 +121,8 @@ fn put_tip(report: &WriteReport) -> Option<Tip> {
 fn fault_tip(fault: &Fault) -> Option<Tip> {
     let (subject, text) = match fault {
         Fault::Partition { sides, .. } => {
-            let node = sides.iter().min_by_key(|side| side.len())?.first()?;
-            ("partition", format!("try `put apple red --via {node}`"))
+            let name = sides.iter().min_by_key(|side| side.len())?.first()?;
+            ("partition", format!("try `put apple red --via {name}`"))
         }
         Fault::Drop { .. } => {
             ("drop", "`explain put apple red` shows lost messages being sent again".to_owned())

@@ -50,12 +50,17 @@ pub(super) fn text(out: &mut TextWriter, response: &TransactionResponse) {
 
 fn access_line(KeyAccess { key, value, is_write }: &KeyAccess) -> String {
     let key = escape::word(key);
-    match (value.as_deref(), is_write) {
-        (Some([]), true) => format!("PUT {key} = \"\" (at commit)"),
-        (Some(value), true) => format!("PUT {key} = {} (at commit)", escape::abbreviated(value)),
-        (None, true) => format!("DEL {key} (at commit)"),
-        (Some(value), false) => format!("GET {key} = {}", escape::escaped(value)),
-        (None, false) => format!("GET {key} (nil)"),
+    if *is_write {
+        match value.as_deref() {
+            Some([]) => format!("PUT {key} = \"\" (at commit)"),
+            Some(value) => format!("PUT {key} = {} (at commit)", escape::abbreviated(value)),
+            None => format!("DEL {key} (at commit)"),
+        }
+    } else {
+        match value.as_deref() {
+            Some(value) => format!("GET {key} = {}", escape::escaped(value)),
+            None => format!("GET {key} (nil)"),
+        }
     }
 }
 

@@ -42,11 +42,12 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
         "{operations} on {}: {done} done, {failed} failed, {indeterminate} indeterminate",
         counted(*keys, "key")
     ));
+
     for (kind, outage) in [("read", &verdict.read_outage), ("write", &verdict.write_outage)] {
         if let Some(Outage { from, length, key }) = outage {
             let length = timespan(*length);
             let place =
-                if key.is_some() { format!(" on key {}", shown(key)) } else { String::new() };
+                if key.is_some() { format!(" on key {}", word_or_nil(key)) } else { String::new() };
             out.dim(&format!(
                 "The longest outage of {kind}s began at {}{place} and lasted {length}.",
                 clock(*from)
@@ -72,8 +73,8 @@ fn why_undecided(verdict: &Verdict) -> String {
     if *is_full {
         format!("the history is full, and lacks the last requests{rest}")
     } else if left_out > 0 {
-        let all = counted(left_out + verdict.keys, "key");
-        format!("{} of {all} could not be judged{rest}", grouped(left_out))
+        let total = counted(left_out + verdict.keys, "key");
+        format!("{} of {total} could not be judged{rest}", grouped(left_out))
     } else if verdict.keys == 0 {
         "the history has no operations".to_owned()
     } else if verdict.done == 0 {
@@ -84,23 +85,24 @@ fn why_undecided(verdict: &Verdict) -> String {
 }
 
 /// Returns a phrase such as ` for 2 of 10 keys (a and b)`. A history of one key needs none.
-fn which_keys(some: &[Value], all: u64) -> String {
-    if all == 1 {
+fn which_keys(keys: &[Value], total: u64) -> String {
+    if total == 1 {
         return String::new();
     }
-    let names: Vec<String> = some.iter().map(word).collect();
+    let names: Vec<String> = keys.iter().map(word).collect();
     format!(
         " for {} of {} ({})",
-        grouped(some.len() as u64),
-        counted(all, "key"),
+        grouped(keys.len() as u64),
+        counted(total, "key"),
         first_names(&names, MAX_NAMED_KEYS)
     )
 }
 
+/// Reports the anomalies of a history that has this many `acknowledged` writes.
 fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
-    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys, .. } =
-        *anomalies;
-    let Anomalies { unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
+    let Anomalies { lost_writes, unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
+    let Anomalies { vanished_values, stale_reads, max_staleness, .. } = *anomalies;
+
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
         out.line(&format!(
@@ -108,15 +110,17 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
         ));
     }
     if unchecked_writes > 0 {
-        let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
+        let unchecked = grouped(unchecked_writes);
+        let total = counted(acknowledged, "acknowledged write");
         out.line(&format!(
-            "Could not check {some} of {all} for loss (overwritten, or never read)."
+            "Could not check {unchecked} of {total} for loss (overwritten, or never read)."
         ));
         // Write-once keys are a sample in which overwrites cannot mask a loss.
         if sole_writes > 0 {
-            let (lost, all) = (grouped(lost_sole_writes), grouped(sole_writes));
+            let lost = grouped(lost_sole_writes);
+            let total = grouped(sole_writes);
             out.line(&format!(
-                "Of the keys that were written only once, {lost} of {all} were lost ({}).",
+                "Of the keys that were written only once, {lost} of {total} were lost ({}).",
                 share(lost_sole_writes, sole_writes)
             ));
         }
@@ -135,6 +139,14 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
         ));
     }
 
+    absent_anomalies(out, anomalies, acknowledged);
+}
+
+/// Lists the kinds of anomaly that were looked for and not found.
+fn absent_anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
+    let Anomalies {
+        lost_writes, unchecked_writes, vanished_values, unread_keys, stale_reads, ..
+    } = *anomalies;
     let mut absent = Vec::new();
     if lost_writes == 0 && unchecked_writes == 0 {
         absent.push("no lost writes");
@@ -176,14 +188,15 @@ impl ProofDiagram<'_> {
             }
         };
 
-        // Long proofs consist mostly of indeterminate writes, so drop those first. Within each
-        // kind, the last operations are kept.
+        // Long proofs consist mostly of indeterminate writes, so sort those to the end, where they
+        // are cut off first. The sort is stable, so reversing keeps the last of each kind.
         let mut rows: Vec<&RecordedOp> = operations.iter().rev().collect();
         rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
         rows.sort_by_key(|operation| (operation.start, operation.line));
 
-        let mut ticks: Vec<u64> = rows.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+        let mut ticks: Vec<u64> =
+            rows.iter().flat_map(|row| [row.start.tick, row.end.tick]).collect();
         ticks.sort_unstable();
         ticks.dedup();
         ProofDiagram { claim, rows, ticks }
@@ -219,11 +232,11 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let [line_width, client_width, action_width] = [&lines, &clients, &actions].map(widest);
 
     let width = out.style.width.min(TEXT_WIDTH);
-    let beside = width.saturating_sub(line_width + client_width + action_width + 6);
+    let space_beside = width.saturating_sub(line_width + client_width + action_width + 6);
     // In a narrow window each bar gets a line of its own.
     let ticks = proof.ticks.len();
-    let fits_beside = beside >= ticks.max(AXIS.chars().count());
-    let bar_width = if fits_beside { beside } else { width };
+    let fits_beside = space_beside >= ticks.max(AXIS.chars().count());
+    let bar_width = if fits_beside { space_beside } else { width };
     let step = (bar_width / ticks).clamp(1, MAX_STEP);
     let mut bars = vec![AXIS.to_owned()];
     bars.extend(proof.rows.iter().map(|operation| bar(proof, operation, step)));
@@ -260,14 +273,14 @@ fn bar(proof: &ProofDiagram, operation: &RecordedOp, step: usize) -> String {
 /// Returns a label such as `write red (failed)`.
 pub(crate) fn operation_label(operation: &RecordedOp) -> String {
     let action = match &operation.action {
-        Action::Read(value) => format!("read {}", shown(value)),
+        Action::Read(value) => format!("read {}", word_or_nil(value)),
         Action::Write(None) => "delete".to_owned(),
-        Action::Write(value) => format!("write {}", shown(value)),
-        Action::Initial(value) => format!("at first {}", shown(value)),
+        Action::Write(value) => format!("write {}", word_or_nil(value)),
+        Action::Initial(value) => format!("at first {}", word_or_nil(value)),
         Action::Increment { by, sum: Some(sum) } => format!("incr by {by} to {sum}"),
         Action::Increment { by, sum: None } => format!("incr by {by}"),
         Action::CompareAndSet { expected, new } => {
-            format!("cas {} to {}", shown(expected), shown(new))
+            format!("cas {} to {}", word_or_nil(expected), word_or_nil(new))
         }
     };
     match operation.outcome {
@@ -277,7 +290,7 @@ pub(crate) fn operation_label(operation: &RecordedOp) -> String {
     }
 }
 
-fn shown(value: &Option<Value>) -> String {
+fn word_or_nil(value: &Option<Value>) -> String {
     value.as_ref().map_or("(nil)".to_owned(), word)
 }
 

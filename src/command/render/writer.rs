@@ -164,6 +164,8 @@ impl TextWriter {
             std::iter::once(header.map(str::to_owned)).chain(rows).collect();
         let mut widths: Vec<usize> =
             (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
+
+        // Drop columns until the table fits, with two spaces between its columns.
         let total = |widths: &[usize]| widths.iter().sum::<usize>() + 2 * (widths.len() - 1);
         while self.style.terminal && widths.len() > min_columns && total(&widths) > self.style.width
         {
@@ -184,6 +186,7 @@ impl TextWriter {
         }
     }
 
+    /// Adds escaped text, which is folded on a terminal.
     fn sentence(&mut self, style: Style, text: &str) {
         let text = escape::printable(text.as_bytes());
         if self.style.terminal {
@@ -211,7 +214,7 @@ pub(crate) fn headline(error: &Diagnostic) -> String {
 
 /// The width of an ordinary terminal, in columns.
 pub(super) const TEXT_WIDTH: usize = 80;
-/// Enough for the answer to a put or a get.
+/// Enough for the response to a put or a get.
 const USUAL_BYTES: usize = 256;
 /// The number of columns that most tables keep in the narrowest window.
 const MIN_COLUMNS: usize = 4;

@@ -25,7 +25,7 @@ impl Backend for EngineCluster {
     }
 
     fn runs_transactions(&mut self) -> bool {
-        self.client.own_nodes().is_some_and(|own| !own.is_sharded())
+        self.client.own_nodes().is_some_and(|client| !client.is_sharded())
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
@@ -84,22 +84,22 @@ impl Administration for EngineCluster {
         _: &mut dyn FnMut(u8),
     ) -> Result<AdminResult, Error> {
         self.check_not_guest()?;
-        let has_started = self.local.is_some();
+        let is_local = self.local.is_some();
         match command {
-            AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None } if has_started => {
+            AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None } if is_local => {
                 self.add_node(&label)
             }
-            AdminCommand::RemoveNodes { labels, force } if has_started && labels.len() == 1 => {
+            AdminCommand::RemoveNodes { labels, force } if is_local && labels.len() == 1 => {
                 self.remove_node(&labels[0], force)
             }
-            AdminCommand::Restart { label } if has_started => {
+            AdminCommand::Restart { label } if is_local => {
                 Ok(AdminResult::ServerStarted { answers: self.restart(&label)?, node: label })
             }
             AdminCommand::RemoveNodes { labels, force } => self.remove_own_nodes(labels, force),
             AdminCommand::Repair => self.own_cluster("repair")?.repair(),
             AdminCommand::ClearData => {
                 let cleared = match self.client.own_nodes() {
-                    Some(own) => own.clear(),
+                    Some(client) => client.clear(),
                     None => self.delete_all("").map(AdminResult::Cleared),
                 };
                 // Reset even on error, because the deletes were not recorded.

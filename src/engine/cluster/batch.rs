@@ -52,9 +52,9 @@ impl EngineCluster {
     /// Lets later puts replace a key that a put has just created.
     fn note_created(&mut self, key: &Key, report: &OpReport) {
         if self.must_keep(key)
-            && let (PutMode::KeepExisting { created }, OpReport::Written(written)) =
-                (&mut self.put_mode, report)
-            && !written.existed
+            && let PutMode::KeepExisting { created } = &mut self.put_mode
+            && let OpReport::Written(write) = report
+            && !write.existed
         {
             created.insert(key.clone());
         }

@@ -26,43 +26,53 @@ impl EngineCluster {
             return EngineCluster::connect_as_operator(url, settings);
         }
 
-        let user = url.user.clone().or(login.0);
+        let (default_user, default_password) = login;
+        let user = url.user.clone().or(default_user);
+        let mut password = url.password.clone().or(default_password);
         // A user may need no password. Without a login, the requests would run as the default user.
-        let password = url.password.clone().or(login.1).or(user.as_ref().map(|_| String::new()));
-        let (uses_tls, database) = (url.uses_tls, url.database);
-        let access = Access { user, password, uses_tls, database, ..Access::new(settings.timeout) };
+        if user.is_some() && password.is_none() {
+            password = Some(String::new());
+        }
+        let access = Access {
+            user,
+            password,
+            uses_tls: url.uses_tls,
+            database: url.database,
+            ..Access::new(settings.timeout)
+        };
         let mut cluster = EngineCluster::new(url.kind, access, settings)?;
 
+        // At least one address of the URL must answer.
         let mut views = Vec::new();
-        let mut silent = Vec::new();
+        let mut failures = Vec::new();
         for address in &url.addresses {
             match cluster.first_view(address) {
                 Ok(view) => views.push(view),
-                Err(failure) => silent.push((address, failure)),
+                Err(failure) => failures.push((address, failure)),
             }
         }
         let Some(first) = views.first() else {
-            let (_, failure) = silent.into_iter().next().ok_or(Error::NoNodes)?;
+            let (_, failure) = failures.into_iter().next().ok_or(Error::NoNodes)?;
             return Err(with_advice(failure, url));
         };
 
         let mut members = merged_members(&views)?;
         // Trust unreachable members listed in the URL too: they may be needed later.
-        for (address, _) in silent {
+        for (address, _) in failures {
             if let Some(member) = members.iter_mut().find(|member| member.address == *address) {
                 member.is_named = true;
             }
         }
         members.sort_by_key(|member| !member.is_named);
         *locked(&cluster.access.endpoints) = members;
+
         cluster.version = first.version.clone().unwrap_or_else(|| "(version unknown)".to_owned());
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
         cluster.history = new_history(Ownership::Guest(cluster.prefix.clone()));
         cluster.url = Some(url.clone());
-        cluster.room = url
-            .kind
-            .footprint()
-            .map(|it| Room::new(it, Arc::clone(&cluster.access), settings.room));
+        if let Some(footprint) = url.kind.footprint() {
+            cluster.room = Some(Room::new(footprint, Arc::clone(&cluster.access), settings.room));
+        }
         Ok(cluster)
     }
 
@@ -86,12 +96,12 @@ impl EngineCluster {
     /// Returns a one-time notice about where requests go, if the URL turned out to point to a
     /// replica.
     pub(crate) fn take_detour(&mut self) -> Option<String> {
-        let detour = locked(&self.access.detour).clone();
-        if self.url.is_none() || detour == self.announced_detour {
+        let notice = locked(&self.access.redirect_notice).clone();
+        if self.url.is_none() || notice == self.last_redirect_notice {
             return None;
         }
-        self.announced_detour.clone_from(&detour);
-        detour
+        self.last_redirect_notice.clone_from(&notice);
+        notice
     }
 
     /// Returns a permit for a workload, or E124 if it exceeds the quota. Local clusters need no
@@ -107,11 +117,13 @@ impl EngineCluster {
             return Ok(());
         }
 
+        // Try the two steps of the cleanup: a scan, and a delete of a key that is never written.
+        let key = Key::new(&self.prefix)?;
+        let delete = Request::new(&key, &KeyAction::Delete, self.engine.default_levels().write);
+        let trial =
+            self.client.check_can_scan(&self.prefix).and_then(|()| self.client.call(&delete));
         // Only a permission error is fatal: an unavailable cluster may recover before cleanup.
-        let (unused, level) = (Key::new(&self.prefix)?, self.engine.default_levels().write);
-        let can_scan = self.client.check_can_scan(&self.prefix);
-        if let Err(failure) = can_scan
-            .and_then(|()| self.client.call(&Request::new(&unused, &KeyAction::Delete, level)))
+        if let Err(failure) = trial
             && failure.code() == ErrorCode::AccessDenied
         {
             return Err(Error::External(
@@ -137,14 +149,14 @@ impl EngineCluster {
 fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     let Some((first, others)) = views.split_first() else { return Ok(Vec::new()) };
     let mut members = first.members.clone();
-    for named in others.iter().flat_map(|view| &view.members).filter(|member| member.is_named) {
-        match members.iter_mut().find(|member| member.id == named.id) {
+    for endpoint in others.iter().flat_map(|view| &view.members).filter(|member| member.is_named) {
+        match members.iter_mut().find(|member| member.id == endpoint.id) {
             Some(member) if member.is_named => {}
-            Some(member) => member.clone_from(named),
+            Some(member) => member.clone_from(endpoint),
             None => {
                 let message = format!(
                     "{} is not in the same cluster as the URL's earlier addresses",
-                    named.address
+                    endpoint.address
                 );
                 return Err(error(
                     ErrorCode::Usage,

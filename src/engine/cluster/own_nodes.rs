@@ -42,20 +42,22 @@ impl EngineCluster {
     /// Refreshes the member list. Call this before each command.
     pub(crate) fn refresh(&mut self) {
         let is_operator = self.is_operator();
-        let Some(own) = self.client.own_nodes() else { return };
-        own.refresh();
+        let Some(client) = self.client.own_nodes() else { return };
+        client.refresh();
         if is_operator {
-            let members =
-                own.members().into_iter().map(|node| Endpoint::named(&node.label, &node.address));
+            let members = client
+                .members()
+                .into_iter()
+                .map(|node| Endpoint::named(&node.label, &node.address));
             *locked(&self.access.endpoints) = members.collect();
         }
     }
 
     /// Returns the client for `command`, which needs kvsim's own nodes and their leader.
     pub(super) fn own_cluster(&mut self, command: &'static str) -> Result<&mut LiveClient, Error> {
-        let own = self.client.own_nodes().ok_or_else(|| unsupported(command))?;
-        own.check_is_cluster(command)?;
-        Ok(own)
+        let client = self.client.own_nodes().ok_or_else(|| unsupported(command))?;
+        client.check_is_cluster(command)?;
+        Ok(client)
     }
 
     /// Reports the join of the node `name`, after the cluster has settled.
@@ -66,9 +68,9 @@ impl EngineCluster {
         took: Duration,
     ) -> Result<AdminResult, Error> {
         let retry = self.retry.clone();
-        let own = self.own_cluster("addnode")?;
+        let client = self.own_cluster("addnode")?;
         // The nodes adopt the new ring shortly before their leader ends the change.
-        let pairs = retry.until(|| match own.join_status(name) {
+        let pairs = retry.until(|| match client.join_status(name) {
             Some(join) if join.pairs.is_none() => Err(error(
                 ErrorCode::Unavailable,
                 "the node is still joining",
@@ -76,11 +78,11 @@ impl EngineCluster {
             )),
             join => Ok(join.and_then(|join| join.pairs)),
         });
-        let nodes = vec![name.to_owned()];
+        let names = vec![name.to_owned()];
         Ok(AdminResult::Added(match pairs {
-            Ok(Some(pairs)) => own.change_report(nodes, baseline, pairs, took),
+            Ok(Some(pairs)) => client.change_report(names, baseline, pairs, took),
             // The node has joined, but no leader has seen all of the transfers.
-            Ok(None) | Err(_) => own.change_report(nodes, None, Vec::new(), took),
+            Ok(None) | Err(_) => client.change_report(names, None, Vec::new(), took),
         }))
     }
 
@@ -92,17 +94,13 @@ impl EngineCluster {
     ) -> Result<AdminResult, Error> {
         let clock = MonotonicClock::start();
         let labels = vec![name.to_owned()];
-        let own = self.own_cluster("removenode")?;
-        own.refresh_now();
+        let client = self.own_cluster("removenode")?;
+        client.refresh_now();
         // A failed join or an interrupted removal leaves a process outside the ring.
-        if own.nodes().iter().all(|member| member != name) {
+        if client.nodes().iter().all(|member| member != name) {
             self.discard(&labels)?;
-            let report = self.own_cluster("removenode")?.change_report(
-                labels,
-                None,
-                Vec::new(),
-                clock.elapsed(),
-            );
+            let client = self.own_cluster("removenode")?;
+            let report = client.change_report(labels, None, Vec::new(), clock.elapsed());
             return Ok(AdminResult::Removed(report));
         }
         // The leader rejects the change while it still considers a restarted node dead.

@@ -8,8 +8,8 @@ use crate::engine::adapter::Site;
 impl EngineCluster {
     /// Returns the names of the replicas that a new node gets: `NAME-r1` and so on.
     pub(super) fn follower_names(&mut self, primary: &str) -> Result<Vec<String>, Error> {
-        let nodes = if self.engine.has_shards() { self.local()?.replicas } else { 1 };
-        Ok((1..nodes).map(|number| format!("{primary}-r{number}")).collect())
+        let shard_size = if self.engine.has_shards() { self.local()?.replicas } else { 1 };
+        Ok((1..shard_size).map(|number| format!("{primary}-r{number}")).collect())
     }
 
     /// Starts the replicas of a `primary` that has just been started.
@@ -18,12 +18,12 @@ impl EngineCluster {
             let local = self.local()?;
             let members = local.sites();
             let site = local.new_site(name)?;
-            let started =
-                local.add(&site, &[&members[..], std::slice::from_ref(&site)].concat(), true);
-            self.update_endpoints();
-            started?;
-            let replicated = self.engine.replicate(&site, primary, &members, &self.retry);
-            replicated.or_else(|failure| self.local()?.check_running(&site).and(Err(failure)))?;
+            self.start_joining(&site, &members)?;
+            if let Err(failure) = self.engine.replicate(&site, primary, &members, &self.retry) {
+                // If the node has exited, that explains more than the failed step.
+                self.local()?.check_running(&site)?;
+                return Err(failure);
+            }
         }
         Ok(())
     }
@@ -50,13 +50,10 @@ impl EngineCluster {
         others: &[Site],
     ) -> Result<(), Error> {
         for site in followers {
-            let removed = self.engine.remove(site, false, others, &self.retry);
-            removed.map_err(|failure| {
-                unfinished(
-                    &failure,
-                    format!("to remove its replica, run `removenode {}`", site.name),
-                )
-            })?;
+            if let Err(failure) = self.engine.remove(site, false, others, &self.retry) {
+                let hint = format!("to remove its replica, run `removenode {}`", site.name);
+                return Err(unfinished(&failure, hint));
+            }
             self.local()?.discard(&site.name);
             self.update_endpoints();
         }

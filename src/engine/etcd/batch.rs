@@ -98,6 +98,7 @@ fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Er
         routed.needed = 1;
     }
 
+    // Keys may share a lease, so ask for the TTL of each lease only once.
     let mut ttls = BTreeMap::new();
     let mut answers = Vec::new();
     for (request, step) in requests.iter().zip(&reply.responses) {
@@ -124,9 +125,9 @@ fn send(
     call: &Call,
 ) -> Result<(KeyResult, Answer), Error> {
     let result = client.send(&requests[0], call);
-    let node = requests[0].sent_to.take();
+    let name = requests[0].sent_to.take();
     for request in requests {
-        request.sent_to.set(node.clone());
+        request.sent_to.set(name.clone());
     }
     let (reply, routed) = result?;
     Ok((reply.body, routed))

@@ -82,15 +82,21 @@ impl Gateway {
 
     /// Returns the text of a member's metrics. They need no login.
     pub fn metrics(&self, node: &Endpoint) -> Result<String, Error> {
-        let lost = |failure| no_response(node, &failure, false);
+        let to_error = |failure| no_response(node, &failure, false);
         let response = self
             .agent
             .get(format!("{}{}/metrics", self.scheme(), node.address))
             .call()
-            .map_err(lost)?;
-        response.into_body().with_config().limit(MAX_RESPONSE_BYTES).read_to_string().map_err(lost)
+            .map_err(to_error)?;
+        response
+            .into_body()
+            .with_config()
+            .limit(MAX_RESPONSE_BYTES)
+            .read_to_string()
+            .map_err(to_error)
     }
 
+    /// Fails unless the server at the address of `node` reports the ids that `node` has.
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
         match self.send::<Ignored>(node, &Call::IDENTIFY, None) {
             Ok(Reply { header, .. }) if node.id == Some(header.qualified_id(header.member_id)) => {
@@ -112,10 +118,10 @@ impl Gateway {
         if let Some(token) = token {
             request = request.header("authorization", token);
         }
-        let lost = |failure| no_response(node, &failure, is_write);
+        let to_error = |failure| no_response(node, &failure, is_write);
         let body = serde_json::to_string(call).expect("a call has no map, so it always serializes");
-        let (head, mut body) = request.send(body).map_err(lost)?.into_parts();
-        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
+        let (head, mut body) = request.send(body).map_err(to_error)?.into_parts();
+        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(to_error)?;
 
         if head.status.is_success()
             && let Some(reply) = Reply::parse(&bytes, call)

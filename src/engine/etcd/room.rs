@@ -46,7 +46,7 @@ impl Gauge for QuotaGauge {
         };
         let has_alarm = status.errors.iter().any(|error| error.contains("NOSPACE"));
         // The quota applies to the whole file, including pages freed by compaction.
-        Ok(Space { used: status.db_size, limit, leap: 0, evictions: 0, has_alarm })
+        Ok(Space { used: status.db_size, limit, rehash_bytes: 0, evictions: 0, has_alarm })
     }
 }
 

@@ -28,16 +28,18 @@ impl LiveClient {
         // ring lacks.
         let follows_change = force && self.is_ring_changing()?;
         if !follows_change {
-            for label in labels.iter() {
+            for label in &labels {
                 self.select(Some(label.as_str()))?;
             }
         }
-        match self.reachable()?.into_iter().find(|node| labels.contains(&node.label)) {
-            Some(node) if labels.len() != 1 => {
+
+        let running = self.reachable()?.into_iter().find(|node| labels.contains(&node.label));
+        if let Some(node) = running {
+            if labels.len() != 1 {
                 return Err(Error::LeavingNodeUp { label: node.label });
             }
-            None if force => self.await_detection(&labels)?,
-            _ => {}
+        } else if force {
+            self.await_detection(&labels)?;
         }
 
         // A baseline taken during another ring change would be wrong.
@@ -67,23 +69,22 @@ impl LiveClient {
     fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
         let deadline = self.http.now() + DETECTION_TIMEOUT;
         let others = self.reachable()?;
+        let is_outdated = |member: GossipMember| {
+            if member.state < MemberState::Down {
+                // A leaving node is still believed to be alive.
+                labels.contains(&member.node)
+            } else {
+                // A node that has just restarted cannot receive keys while it is believed to be
+                // dead.
+                others.iter().any(|node| node.label == member.node)
+            }
+        };
+
         loop {
-            let pages = self
-                .pages::<MembersPage>(&others, "/members")?
-                .into_iter()
-                .filter_map(|(_, page)| page);
-            let is_undetected = |member: GossipMember| {
-                if member.state < MemberState::Down {
-                    labels.contains(&member.node)
-                } else {
-                    // A node that has just restarted cannot receive keys while it is believed to be
-                    // dead.
-                    others.iter().any(|node| node.label == member.node)
-                }
-            };
-            if !pages.flat_map(|page| page.members).any(is_undetected)
-                || self.http.now() >= deadline
-            {
+            let pages = self.pages::<MembersPage>(&others, "/members")?;
+            let mut members =
+                pages.into_iter().filter_map(|(_, page)| page).flat_map(|page| page.members);
+            if !members.any(is_outdated) || self.http.now() >= deadline {
                 return Ok(());
             }
             if self.http.is_interrupted() {
@@ -119,18 +120,18 @@ impl LiveClient {
         }
 
         // Check that all peers are up, to make a partial clear unlikely.
-        if let Some((peer, _)) =
-            self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none())
-        {
+        let pages = self.all_pages::<StatusPage>("/status")?;
+        if let Some((peer, _)) = pages.iter().find(|(_, page)| page.is_none()) {
             return Err(undelivered(
                 format!("{peer} does not respond"),
                 &self.missing_shard_advice(),
             ));
         }
-        for (done, peer) in self.routing.nodes().iter().enumerate() {
-            self.post(peer, "/clear")
-                .and_then(confirm_cleared)
-                .map_err(|error| after(&self.nodes()[..done], error))?;
+
+        for (index, peer) in self.routing.nodes().iter().enumerate() {
+            if let Err(error) = self.post(peer, "/clear").and_then(confirm_cleared) {
+                return Err(partial_failure(&self.nodes()[..index], error));
+            }
         }
         Ok(cleared)
     }
@@ -148,8 +149,9 @@ impl LiveClient {
 
     /// Posts a command to a reachable node, avoiding `leaving` if possible.
     fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
-        let node = self.reachable()?.into_iter().min_by_key(|node| Some(&*node.label) == leaving);
-        self.post(&node.ok_or(Error::NoNodes)?, path)
+        let nodes = self.reachable()?;
+        let staying = nodes.iter().find(|node| Some(&*node.label) != leaving);
+        self.post(staying.or(nodes.first()).ok_or(Error::NoNodes)?, path)
     }
 
     fn post(&self, node: &NodeAddr, path: &str) -> Result<NodeResponse, Error> {
@@ -171,7 +173,7 @@ impl LiveClient {
 }
 
 /// Adds the nodes that were already `done` to an error.
-fn after(done: &[String], error: Error) -> Error {
+fn partial_failure(done: &[String], error: Error) -> Error {
     if done.is_empty() {
         return error;
     }

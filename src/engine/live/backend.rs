@@ -20,6 +20,8 @@ impl LiveClient {
     /// Returns all keys that have a value, in byte order.
     pub(crate) fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut merged = self.list(None)?;
+
+        // A listing cannot tell whether a key with an intent has a value, so read those keys.
         let with_intents = std::mem::take(&mut merged.with_intents);
         merged.keys.retain(|key| !with_intents.contains(key));
         for key in with_intents {
@@ -45,14 +47,14 @@ impl Inspection for LiveClient {
     }
 
     fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        let instead = "`where KEY` lists a key's replicas, and `show NODE` lists a node's keys";
+        let hint = "`where KEY` lists a key's replicas, and `show NODE` lists a node's keys";
         let refusal =
             Diagnostic::new(ErrorCode::Unsupported, "`show KEY` is not available on live nodes");
-        Err(Error::External(refusal.hint(instead)))
+        Err(Error::External(refusal.hint(hint)))
     }
 
-    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
-        Ok(self.list(Some(node))?.visible())
+    fn keys_on(&mut self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(self.list(Some(name))?.visible())
     }
 
     /// Lists all keys, so it takes O(keys).
@@ -63,33 +65,30 @@ impl Inspection for LiveClient {
         // The report itself names the nodes that are down.
         self.notes.clear();
 
-        let nodes = nodes.into_iter().filter_map(|node| {
-            let id = self.routing.member(&node.id)?.id;
-            let (cache_hits, cache_misses) = match counters.iter().find(|own| own.id == node.id) {
-                Some(own) => (own.cache_hits, own.cache_misses),
-                None => (0, 0),
-            };
-            Some((id, NodeReport { cache_hits, cache_misses, ..node }))
-        });
-        let sum = |count: fn(&OperationCounts) -> u64| {
-            counters.iter().map(|node| count(&node.operations)).sum()
-        };
-        let all = OperationCounts {
-            issued: sum(|counts| counts.issued),
-            ok: sum(|counts| counts.ok),
-            failed: sum(|counts| counts.failed),
-            indeterminate: sum(|counts| counts.indeterminate),
-            in_flight: sum(|counts| counts.in_flight),
-        };
-        Ok(StatsReport::new(nodes, &stored, &self.routing.ring, all))
+        let mut reports = Vec::new();
+        for mut report in nodes {
+            let Some(member) = self.routing.member(&report.id) else { continue };
+            if let Some(counts) = counters.iter().find(|counts| counts.id == report.id) {
+                report.cache_hits = counts.cache_hits;
+                report.cache_misses = counts.cache_misses;
+            }
+            reports.push((member.id, report));
+        }
+
+        let mut total = OperationCounts::default();
+        for NodeCounters { operations, .. } in &counters {
+            total.issued += operations.issued;
+            total.ok += operations.ok;
+            total.failed += operations.failed;
+            total.indeterminate += operations.indeterminate;
+            total.in_flight += operations.in_flight;
+        }
+        Ok(StatsReport::new(reports.into_iter(), &stored, &self.routing.ring, total))
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
-        Ok(self
-            .all_pages::<StatusPage>("/status")?
-            .iter()
-            .map(|(node, status)| self.node_report(node, status.as_ref()))
-            .collect())
+        let pages = self.all_pages::<StatusPage>("/status")?;
+        Ok(pages.iter().map(|(node, status)| self.node_report(node, status.as_ref())).collect())
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
@@ -106,14 +105,19 @@ impl Inspection for LiveClient {
 
         // Host IDs depend on the cluster id, which a down node cannot report.
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
-        let reports = pages.iter().filter_map(|(node, status)| {
-            // An independent node is a cluster of its own.
-            let cluster =
-                status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
-            let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);
-            Some(StatusReport::new(host_id, self.node_report(node, status.as_ref()), &ring))
-        });
-        Ok(reports.collect())
+        let mut reports = Vec::new();
+        for (node, status) in &pages {
+            let Some(member) = self.routing.member(&node.label) else { continue };
+            // Prefer the id that the node reports: an independent node is a cluster of its own.
+            let cluster = match status {
+                Some(status) => status.cluster.0,
+                None => any_cluster.unwrap_or_default(),
+            };
+            let host_id = node_uid(cluster, &node.label, member.id);
+            let report = self.node_report(node, status.as_ref());
+            reports.push(StatusReport::new(host_id, report, &ring));
+        }
+        Ok(reports)
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
@@ -154,28 +158,30 @@ impl Inspection for LiveClient {
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
         self.check_is_cluster("leader")?;
         let pages = self.all_pages::<StatusPage>("/status")?;
-        let views: Vec<_> = pages
-            .iter()
-            .filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?)))
-            .collect();
+        let mut views = Vec::new();
+        let mut down = Vec::new();
+        for (node, status) in pages {
+            match status {
+                Some(status) => views.push(leader_view(&node, &status)),
+                None => down.push(node.label),
+            }
+        }
+
         let newest = views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
         let leader = newest.and_then(|view| view.leader.clone());
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
         let (agreeing, others): (Vec<_>, _) =
             views.into_iter().partition(|view| view.leader == leader);
 
-        let members =
-            self.all_pages::<MembersPage>("/members")?.into_iter().find_map(|(_, page)| page);
-        let voters =
-            members.into_iter().flat_map(|page| page.members).filter(|member| member.voter);
-        let voters =
-            voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
+        // Take the voters from the first node that answers.
+        let mut voters = Vec::new();
+        let pages = self.all_pages::<MembersPage>("/members")?;
+        if let Some(page) = pages.into_iter().find_map(|(_, page)| page) {
+            for voter in page.members.into_iter().filter(|member| member.voter) {
+                voters.push(VoterReport { id: voter.node, state: voter.state.into() });
+            }
+        }
 
-        let down = pages
-            .iter()
-            .filter(|(_, status)| status.is_none())
-            .map(|(node, _)| node.label.clone())
-            .collect();
         let lost = LostMajority { down, ..LostMajority::default() };
         let absence = match leader {
             Some(_) => None,
@@ -216,18 +222,12 @@ impl LiveClient {
 
     /// Builds a node's report from `/status`. No page means that the node is down.
     fn node_report(&self, node: &NodeAddr, status: Option<&StatusPage>) -> NodeReport {
-        let Some(status) = status else { return self.bare_report(&node.label, NodeState::Down) };
-        let StatusPage { state, log_bytes, tombstones, .. } = *status;
-        NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state) }
-    }
-
-    fn bare_report(&self, label: &str, state: NodeState) -> NodeReport {
-        NodeReport::new(
-            label.to_owned(),
-            state,
-            self.routing.member(label).map_or(0, |member| member.vnodes),
-            None,
-        )
+        let vnodes = self.routing.member(&node.label).map_or(0, |member| member.vnodes);
+        let Some(status) = status else {
+            return NodeReport::new(node.label.clone(), NodeState::Down, vnodes, None);
+        };
+        let report = NodeReport::new(node.label.clone(), status.state, vnodes, None);
+        NodeReport { log_bytes: status.log_bytes, tombstones: status.tombstones, ..report }
     }
 
     /// Returns the counters of each node that answers.
@@ -235,7 +235,7 @@ impl LiveClient {
         // A silent node is reported only once. The request below adds to `silent`, hence the copy.
         let was_silent = self.silent.clone();
 
-        let mut all = Vec::new();
+        let mut counters = Vec::new();
         for (node, status) in self.all_pages::<StatusPage>("/status")? {
             let Some(status) = status else {
                 if !was_silent.contains_key(&node.address) {
@@ -244,7 +244,7 @@ impl LiveClient {
                 continue;
             };
 
-            all.push(NodeCounters {
+            counters.push(NodeCounters {
                 id: node.label,
                 operations: status.operation_counts(),
                 latencies: status.latencies,
@@ -255,7 +255,7 @@ impl LiveClient {
                 log_bytes: status.log_bytes,
             });
         }
-        Ok(all)
+        Ok(counters)
     }
 }
 

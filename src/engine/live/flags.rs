@@ -25,29 +25,31 @@ pub(crate) struct ClientFlags {
 impl ClientFlags {
     /// Returns the address of the first peer that is named twice.
     pub(crate) fn duplicate_peer(&self) -> Option<&str> {
-        let (_, duplicate) =
-            self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer))?;
-        Some(duplicate.address.as_str())
+        for (index, peer) in self.peers.iter().enumerate() {
+            if self.peers[..index].contains(peer) {
+                return Some(&peer.address);
+            }
+        }
+        None
     }
 }
 
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by
 /// default.
 pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
+    const EXPECTED: &str = "expected HOST:PORT, such as 127.0.0.1:8081";
     // Split at the last colon, because IPv6 addresses contain colons.
-    let parts = text
-        .rsplit_once(':')
-        .filter(|(host, _)| is_host(host))
-        .map(|(host, port)| (host, port.parse::<u16>()));
-    let Some((host, Ok(port @ 1..))) = parts else {
-        return Err("expected HOST:PORT, such as 127.0.0.1:8081");
-    };
+    let (host, port) = text.rsplit_once(':').ok_or(EXPECTED)?;
+    let port: u16 = port.parse().map_err(|_| EXPECTED)?;
+    if !is_host(host) || port == 0 {
+        return Err(EXPECTED);
+    }
 
     // Two spellings of one address must be equal, or a duplicate peer would go unnoticed.
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
-    let is_here = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let label = if is_here { port.to_string() } else { address.clone() };
+    let is_local = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let label = if is_local { port.to_string() } else { address.clone() };
     Ok(NodeAddr { label, address, identity: None })
 }
 

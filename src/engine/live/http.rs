@@ -92,8 +92,9 @@ impl NodeRequest {
         }
         if let Some(timeout) = self.step_timeout {
             let timeout = Some(timeout.into());
-            let sending = agent.configure_request(request).timeout_send_request(timeout);
-            request = sending
+            request = agent
+                .configure_request(request)
+                .timeout_send_request(timeout)
                 .timeout_send_body(timeout)
                 .timeout_recv_response(timeout)
                 .timeout_recv_body(timeout)
@@ -105,7 +106,7 @@ impl NodeRequest {
         let sender = format!("the node at {address}");
         Ok(NodeResponse {
             sender,
-            is_to_write: self.method != "GET",
+            may_have_written: self.method != "GET",
             status: head.status.as_u16(),
             headers: head.headers,
             body,
@@ -117,7 +118,7 @@ pub(crate) struct NodeResponse {
     /// The node's name in error messages.
     pub sender: String,
     /// True if the request may have changed something.
-    is_to_write: bool,
+    may_have_written: bool,
     pub status: u16,
     pub(super) headers: HeaderMap,
     pub body: Vec<u8>,
@@ -126,9 +127,8 @@ pub(crate) struct NodeResponse {
 impl NodeResponse {
     /// Returns true if the response came from `node`, or if no particular node was expected.
     pub(crate) fn is_from(&self, node: Option<Identity>) -> bool {
-        node.is_none_or(|node| {
-            Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node))
-        })
+        let Some(node) = node else { return true };
+        Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node))
     }
 
     pub(crate) fn is_success(&self) -> bool {
@@ -156,12 +156,13 @@ impl NodeResponse {
     /// Returns E199 for a malformed response. A write may still have taken effect.
     pub(crate) fn malformed(&self, problem: BadField) -> Error {
         let NodeResponse { sender, status, .. } = self;
-        let effect = if self.is_to_write { "the request may have taken effect, but " } else { "" };
+        let effect =
+            if self.may_have_written { "the request may have taken effect, but " } else { "" };
         let message =
             format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
         let error = Diagnostic::new(ErrorCode::Unknown, message)
             .hint("run the same version of kvsim on the client and all nodes");
-        Error::External(Diagnostic { is_indeterminate: self.is_to_write, ..error })
+        Error::External(Diagnostic { is_indeterminate: self.may_have_written, ..error })
     }
 }
 
@@ -181,6 +182,11 @@ pub enum NoResponse {
 }
 
 impl NoResponse {
+    /// Returns true if the node may have received the request, and may still execute it.
+    pub fn may_have_arrived(&self) -> bool {
+        matches!(self, NoResponse::Unsure(_) | NoResponse::Stopped)
+    }
+
     /// Describes the failure for an error message.
     pub fn describe(&self, node: &NodeAddr) -> String {
         format!("{node} did not respond ({self})")
@@ -195,7 +201,7 @@ pub struct HttpClient {
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
     /// True if a single request runs on the caller's thread, ignoring `interrupt`.
-    pub blocks: bool,
+    pub is_blocking: bool,
 }
 
 impl HttpClient {
@@ -205,7 +211,7 @@ impl HttpClient {
             workers,
             clock: MonotonicClock::start(),
             interrupt: Arc::default(),
-            blocks: false,
+            is_blocking: false,
         }
     }
 
@@ -224,7 +230,7 @@ impl HttpClient {
         request: NodeRequest,
         timeout: Duration,
     ) -> Result<NodeResponse, NoResponse> {
-        if self.blocks {
+        if self.is_blocking {
             // ureq closes the connection after a timeout.
             let request =
                 NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
@@ -242,10 +248,9 @@ impl HttpClient {
         let started = self.now();
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
-        // The deadline of each request, and its result once that has arrived.
-        let mut waiting = Vec::new();
+        let mut deadlines = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
-            waiting.push((started + timeout, None));
+            deadlines.push(started + timeout);
             let sender = sender.clone();
             let node = node.clone();
             let request = request.connecting_within(timeout);
@@ -258,36 +263,34 @@ impl HttpClient {
             }
         }
 
-        // The wait lasts until the latest deadline among the requests that have no result yet.
-        while let Some(deadline) = waiting
-            .iter()
-            .filter(|(_, result)| result.is_none())
-            .map(|(deadline, _)| *deadline)
-            .max()
-            && self.now() < deadline
-            && !self.is_interrupted()
-        {
+        // Wait until the latest deadline among the requests that have no result yet.
+        let mut results: Vec<Option<_>> = deadlines.iter().map(|_| None).collect();
+        loop {
+            let pending = (0..results.len()).filter(|index| results[*index].is_none());
+            let Some(deadline) = pending.map(|index| deadlines[index]).max() else { break };
+            if self.now() >= deadline || self.is_interrupted() {
+                break;
+            }
+
             // Ctrl-C only sets a flag and does not wake this thread, so each wait is short.
             let wait = deadline.since(self.now()).min(INTERRUPT_CHECK).into();
             if let Ok((index, result)) = receiver.recv_timeout(wait) {
-                waiting[index].1 = Some(result);
+                results[index] = Some(result);
             }
         }
 
         // Close abandoned connections first, or their requests could start after later ones.
-        if waiting.iter().any(|(_, result)| result.is_none()) {
+        if results.iter().any(Option::is_none) {
             std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
         }
         workers.threads.truncate(MAX_BATCH);
 
-        let late = || {
-            Err(if self.is_interrupted() {
-                NoResponse::Stopped
-            } else {
-                NoResponse::Unsure(TOO_LATE.into())
-            })
-        };
-        waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
+        let results = results.into_iter().map(|result| match result {
+            Some(result) => result,
+            None if self.is_interrupted() => Err(NoResponse::Stopped),
+            None => Err(NoResponse::Unsure(TIMED_OUT.into())),
+        });
+        results.collect()
     }
 }
 
@@ -325,20 +328,21 @@ impl Workers {
     }
 }
 
+/// Sends a request on this thread, and checks that `node` is the one that responds.
 fn send_once(
     agent: &Agent,
     node: &NodeAddr,
     request: &NodeRequest,
 ) -> Result<NodeResponse, NoResponse> {
-    Err(match request.send(agent, &node.address, node.identity) {
+    match request.send(agent, &node.address, node.identity) {
         Ok(response) if response.is_from(node.identity) => {
-            return Ok(NodeResponse { sender: node.to_string(), ..response });
+            Ok(NodeResponse { sender: node.to_string(), ..response })
         }
-        Ok(_) => NoResponse::OtherNode,
-        Err(error) if let Some(why) = never_connected(&error) => NoResponse::Unreached(why),
-        Err(ureq::Error::Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
-        Err(error) => NoResponse::Unsure(error.to_string()),
-    })
+        Ok(_) => Err(NoResponse::OtherNode),
+        Err(error) if let Some(why) = never_connected(&error) => Err(NoResponse::Unreached(why)),
+        Err(ureq::Error::Timeout(_)) => Err(NoResponse::Unsure(TIMED_OUT.into())),
+        Err(error) => Err(NoResponse::Unsure(error.to_string())),
+    }
 }
 
 /// Returns the reason if a request has failed before it had a connection. Such a request cannot
@@ -347,7 +351,7 @@ pub(crate) fn never_connected(error: &ureq::Error) -> Option<String> {
     use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
     match error {
         Io(io) if io.kind() == ErrorKind::ConnectionRefused => Some("connection refused".into()),
-        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => Some(TOO_LATE.into()),
+        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => Some(TIMED_OUT.into()),
         HostNotFound | ConnectionFailed | BadUri(_) => Some(error.to_string()),
         _ => None,
     }
@@ -391,7 +395,7 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 
-const TOO_LATE: &str = "timed out";
+const TIMED_OUT: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 /// The requests in a batch, and the threads that a client keeps for them. Each request takes a
@@ -413,12 +417,12 @@ mod tests {
 
     #[test]
     fn blocking_client_times_out_without_a_thread() {
-        let client = HttpClient { blocks: true, ..HttpClient::new() };
+        let client = HttpClient { is_blocking: true, ..HttpClient::new() };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = node_at(&listener.local_addr().unwrap().to_string());
         let result =
             client.send(&node, NodeRequest::new("PUT", "/kv/k"), Duration::from_millis(50));
-        assert!(matches!(result, Err(NoResponse::Unsure(why)) if why == TOO_LATE));
+        assert!(matches!(result, Err(NoResponse::Unsure(why)) if why == TIMED_OUT));
         assert!(client.workers.borrow().threads.is_empty());
     }
 

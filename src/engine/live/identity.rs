@@ -22,26 +22,28 @@ impl Identity {
         let text = |name| headers.get(name)?.to_str().ok();
         // A missing header stands for any node. A malformed one must not, so it makes the identity
         // invalid.
-        let node = text(NODE).map(str::parse).transpose().ok()?;
-        Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
+        let node = match text(NODE) {
+            Some(number) => Some(NodeId(number.parse().ok()?)),
+            None => None,
+        };
+        Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node })
     }
 
     /// Returns the headers that name this identity.
     pub(crate) fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
-        let mut headers = Vec::new();
-        // Hexadecimal digits are always a valid value.
-        if let Ok(digits) = HeaderValue::try_from(format!("{:016x}", self.cluster)) {
-            headers.push((CLUSTER, digits));
-        }
+        let cluster = HeaderValue::try_from(format!("{:016x}", self.cluster))
+            .expect("hexadecimal digits are a valid header value");
+        let mut headers = vec![(CLUSTER, cluster)];
         if let Some(node) = self.node {
             headers.push((NODE, HeaderValue::from(node.0)));
         }
         headers
     }
 
-    /// Returns true if a request for `wanted` is for this node.
-    pub(crate) fn matches(self, wanted: Identity) -> bool {
-        self.cluster == wanted.cluster && (wanted.node.is_none() || wanted.node == self.node)
+    /// Returns true if a request for `recipient` is for this node.
+    pub(crate) fn matches(self, recipient: Identity) -> bool {
+        self.cluster == recipient.cluster
+            && (recipient.node.is_none() || recipient.node == self.node)
     }
 }
 

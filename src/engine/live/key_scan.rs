@@ -32,11 +32,10 @@ impl MergedKeys {
         for (label, mut listing) in listings {
             // The merge needs sorted input, so do not trust the node's order.
             listing.sort_unstable();
-            let values = listing.iter().filter(|listed| listed.visible).count();
+            let values = listing.iter().filter(|entry| entry.visible).count();
             copies.insert(label.to_owned(), values as u64);
-            with_intents.extend(
-                listing.iter().filter(|listed| listed.has_intent).map(|listed| listed.key.clone()),
-            );
+            let intents = listing.iter().filter(|entry| entry.has_intent);
+            with_intents.extend(intents.map(|entry| entry.key.clone()));
             pages.push(listing);
         }
         let visible = MergedScan::from_pages(pages).filter(|newest| newest.visible);
@@ -65,17 +64,17 @@ impl LiveClient {
         // The nodes with more pages, each with its cursor.
         let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
-            let requests = cursors.iter().map(|(node, after)| {
+            let requests = cursors.iter().map(|(node, cursor)| {
                 let mut path = format!("/keys?limit={PAGE_KEYS}");
-                if let Some(after) = after {
-                    path += &format!("&after={}", percent_encoded(after));
+                if let Some(cursor) = cursor {
+                    path += &format!("&after={}", percent_encoded(cursor));
                 }
                 (*node, NodeRequest::new("GET", &path), self.timeout_for(node))
             });
             let responses = self.http.send_all(requests.collect());
 
-            for ((node, after), response) in std::mem::take(&mut cursors).into_iter().zip(responses)
-            {
+            let mut next_cursors = Vec::new();
+            for ((node, cursor), response) in cursors.into_iter().zip(responses) {
                 let response = match response {
                     Ok(response) => response.into_success()?,
                     Err(failure) => {
@@ -89,19 +88,20 @@ impl LiveClient {
                 listings.entry(&node.label).or_default().extend(listing);
 
                 // A node that repeats its cursor would be read for ever.
-                if next.is_some() && next != after {
-                    cursors.push((node, next));
+                if next.is_some() && next != cursor {
+                    next_cursors.push((node, next));
                 }
             }
+            cursors = next_cursors;
         }
 
         if self.http.is_interrupted() {
             return Err(StorageError::Interrupted.into());
         }
         if failures.len() == nodes.len() {
-            let each: Vec<String> =
+            let reasons: Vec<String> =
                 failures.iter().map(|(node, failure)| failure.describe(node)).collect();
-            return Err(unanswered(each.join(", "), &self.start_again("it")));
+            return Err(unanswered(reasons.join(", "), &self.start_again("it")));
         }
         for (node, failure) in &failures {
             self.observe(node, Some(failure));

@@ -164,40 +164,44 @@ struct ListedKey {
     intent: bool,
 }
 
+impl ListedKey {
+    fn new(entry: &KeyListing) -> ListedKey {
+        let (key, key_base64) = text_or_base64(entry.key.bytes());
+        let version = entry.version.to_string();
+        ListedKey { key, key_base64, version, value: entry.visible, intent: entry.has_intent }
+    }
+
+    fn parse(self) -> Result<KeyListing, BadField> {
+        let bytes = bytes_of(self.key, self.key_base64).map_err(|_| BadField::invalid("key"))?;
+        let bytes = bytes.ok_or_else(|| BadField::missing("key"))?;
+        let key = Key::new(bytes).map_err(|_| BadField::invalid("key"))?;
+        let version = self.version.parse().map_err(|_| BadField::invalid("version"))?;
+        Ok(KeyListing { key, version, visible: self.value, has_intent: self.intent })
+    }
+}
+
 impl KeysPage {
     pub(crate) fn new(listing: &[KeyListing], has_more: bool) -> KeysPage {
-        let listed = |listed: &KeyListing| {
-            let (key, key_base64) = text_or_base64(listed.key.bytes());
-            let version = listed.version.to_string();
-            ListedKey { key, key_base64, version, value: listed.visible, intent: listed.has_intent }
-        };
         let (next, next_base64) = match listing.last() {
             Some(last) if has_more => text_or_base64(last.key.bytes()),
             _ => (None, None),
         };
         // A cursor in Base64 replaces the `next` field, because a null there would end the listing.
         let next = if next_base64.is_some() { None } else { Some(next) };
-        let keys = listing.iter().map(listed).collect();
+        let keys = listing.iter().map(ListedKey::new).collect();
         KeysPage { keys, next, next_base64 }
     }
 
     /// Returns the keys and the next page's cursor.
     pub(crate) fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
-        let listed = |listed: ListedKey| {
-            let bytes =
-                bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
-            let key = Key::new(bytes.ok_or_else(|| BadField::missing("key"))?)
-                .map_err(|_| BadField::invalid("key"))?;
-            let version = listed.version.parse().map_err(|_| BadField::invalid("version"))?;
-            Ok(KeyListing { key, version, visible: listed.value, has_intent: listed.intent })
-        };
         if self.next.is_none() && self.next_base64.is_none() {
             return Err(BadField::missing("next"));
         }
 
         let next = bytes_of(self.next.flatten(), self.next_base64)
             .map_err(|_| BadField::invalid("next"))?;
-        Ok((self.keys.into_iter().map(listed).collect::<Result<_, _>>()?, next))
+        let listing = self.keys.into_iter().map(ListedKey::parse).collect::<Result<_, _>>()?;
+        Ok((listing, next))
     }
 }
 
@@ -229,10 +233,14 @@ impl Quorum {
         let Quorum { replicas, acks, needed } = self;
         let fields =
             [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
-        // Node names consist of letters, digits, '.', '_' and '-'.
-        let field =
-            |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
-        fields.into_iter().filter_map(field).collect()
+        let mut headers = HeaderMap::new();
+        for (header, text) in fields {
+            // Node names are valid here: they consist of letters, digits, '.', '_' and '-'.
+            if let Ok(value) = HeaderValue::try_from(text) {
+                headers.insert(header, value);
+            }
+        }
+        headers
     }
 
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
@@ -455,12 +463,12 @@ impl BadField {
             body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
         let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
         let before = String::from_utf8_lossy(body.get(..end).unwrap_or(body));
-        match before.rsplit_once("\":").and_then(|(before, _)| before.rsplit_once('"')) {
-            Some((_, name)) => {
-                BadField(format!("invalid field `{name:.MAX_PROBLEM_CHARS$}`: {problem}"))
-            }
-            None => BadField(problem),
+        if let Some((through_name, _)) = before.rsplit_once("\":")
+            && let Some((_, name)) = through_name.rsplit_once('"')
+        {
+            return BadField(format!("invalid field `{name:.MAX_PROBLEM_CHARS$}`: {problem}"));
         }
+        BadField(problem)
     }
 }
 

@@ -34,11 +34,11 @@ impl LiveClient {
         self.statuses().filter_map(|status| status.last_join).find(|join| join.number == number)
     }
 
-    /// Reports the completed change in which `nodes` have joined or left, and `pairs` were
-    /// transferred.
+    /// Reports the completed change in which the nodes `names` have joined or left, and `pairs`
+    /// were transferred.
     pub(crate) fn change_report(
         &mut self,
-        nodes: Vec<String>,
+        names: Vec<String>,
         baseline: Option<Baseline>,
         pairs: Vec<PairReport>,
         took: Duration,
@@ -49,7 +49,7 @@ impl LiveClient {
         let Some(Baseline { members: before, stored }) = baseline else {
             let notes = vec!["more copies may have moved than could be counted".to_owned()];
             return RingChangeReport {
-                nodes,
+                nodes: names,
                 pairs,
                 epoch,
                 notes,
@@ -58,15 +58,12 @@ impl LiveClient {
             };
         };
 
-        // Another operator may have changed the ring again, so only `nodes` are taken from the
-        // current one.
-        let is_named = |member: &Member| nodes.iter().any(|node| **node == *member.label);
-        let staying = before.iter().filter(|member| !is_named(member));
-        let joined = self
-            .routing
-            .members
-            .iter()
-            .filter(|member| is_named(member) && !before.contains(member));
+        // Another operator may have changed the ring again, so take only the nodes of this change
+        // from the current ring.
+        let is_in_change = |member: &Member| names.iter().any(|name| **name == *member.label);
+        let staying = before.iter().filter(|member| !is_in_change(member));
+        let current = self.routing.members.iter();
+        let joined = current.filter(|member| is_in_change(member) && !before.contains(member));
         let after: Vec<Member> = staying.chain(joined).cloned().collect();
 
         let mut tracker = MoveTracker::new(&before, &after, self.routing.replicas, &stored);
@@ -77,6 +74,7 @@ impl LiveClient {
             // a change completes only when the new replicas have their keys.
             tracker.recount(&current, |_, _| true);
         }
+
         let empty = Topology::empty(self.routing.replicas, ClusterSettings::default().vnodes);
         let topology =
             Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
@@ -84,11 +82,12 @@ impl LiveClient {
 
         // The leader reports counts, not keys, so it is unknown whether these transfers were
         // needed.
-        if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to))
-        {
+        let is_between_others =
+            |pair: &PairReport| !names.contains(&pair.from) && !names.contains(&pair.to);
+        if report.pairs.iter().any(is_between_others) {
             report.between_others = None;
         }
-        RingChangeReport { nodes, ..report }
+        RingChangeReport { nodes: names, ..report }
     }
 
     /// Refreshes the ring, even if no refresh is due.

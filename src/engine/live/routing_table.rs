@@ -36,7 +36,7 @@ impl RoutingTable {
         // The page comes from the network. Without the limits it could describe a ring too large to
         // build.
         let is_too_large = usize::from(replicas) > MAX_REPLICAS
-            || page.members.iter().any(|it| it.vnodes > MAX_VNODES);
+            || page.members.iter().any(|member| member.vnodes > MAX_VNODES);
         if page.members.is_empty() || is_too_large {
             return None;
         }
@@ -67,10 +67,13 @@ impl RoutingTable {
 
     /// Returns the ring that shards keys over independent nodes.
     pub(crate) fn from_peers(peers: &[NodeAddr]) -> RoutingTable {
-        let numbered = || (1..).map(NodeId).zip(peers);
-        let members: Vec<_> =
-            numbered().map(|(id, peer)| Member::new(id, &*peer.label, SHARD_VNODES)).collect();
-        let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
+        let mut members = Vec::new();
+        let mut addresses = BTreeMap::new();
+        for (id, peer) in (1..).map(NodeId).zip(peers) {
+            members.push(Member::new(id, &*peer.label, SHARD_VNODES));
+            addresses.insert(id, peer.address.clone());
+        }
+
         let ring = Ring::from_members(&members, 1);
         RoutingTable {
             cluster: None,
@@ -96,6 +99,7 @@ impl RoutingTable {
         nodes
     }
 
+    /// Returns how to reach `member`, or `None` if its address is unknown.
     pub(crate) fn node(&self, member: &Member) -> Option<NodeAddr> {
         let identity = self.cluster.map(|cluster| Identity { cluster, node: Some(member.id) });
         Some(NodeAddr {
@@ -127,9 +131,9 @@ impl RoutingTable {
     pub(crate) fn locate(&self, key: &Key) -> Placement {
         let hash = key.token();
         let tokens = || self.ring.tokens().map(|(token, _)| token);
+        let successor = tokens().find(|token| *token >= hash);
         // Past the last token, the ring wraps around to the first.
-        let token =
-            tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
+        let token = successor.or_else(|| tokens().next()).unwrap_or(hash).0;
         Placement {
             zones: Vec::new(),
             hash: hash.0,

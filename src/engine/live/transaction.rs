@@ -68,12 +68,11 @@ impl Item {
 
     /// Moves the key and the value to their Base64 fields, where that is shorter.
     fn shorten(&mut self) {
-        for (text, base64) in
-            [(&mut self.key, &mut self.key_base64), (&mut self.value, &mut self.value_base64)]
-        {
-            if let Some(text) = text.take_if(|text| is_shorter_in_base64(text)) {
-                *base64 = Some(BASE64_STANDARD.encode(text));
-            }
+        if let Some(key) = self.key.take_if(|key| is_shorter_in_base64(key)) {
+            self.key_base64 = Some(BASE64_STANDARD.encode(key));
+        }
+        if let Some(value) = self.value.take_if(|value| is_shorter_in_base64(value)) {
+            self.value_base64 = Some(BASE64_STANDARD.encode(value));
         }
     }
 
@@ -107,6 +106,19 @@ impl Item {
             (None, Some(time)) => Expiry::At(Time(time)),
             (Some(_), Some(_)) => return Err(invalid("a put has both `ttl_us` and `expires_us`")),
         })
+    }
+
+    /// Returns the value and the version in an element of a response.
+    fn into_found(mut self) -> Result<Found, BadField> {
+        match self.take_value().map_err(|_| BadField::invalid("value"))? {
+            Some(value) => {
+                let version = self.version.ok_or_else(|| BadField::missing("version"))?;
+                let version = version.parse().map_err(|_| BadField::invalid("version"))?;
+                Ok(Some((value, version)))
+            }
+            None if self.exists == Some(false) => Ok(None),
+            None => Err(BadField::missing("value")),
+        }
     }
 
     /// Fails if a field was not taken. Ignoring it could drop a condition.
@@ -168,14 +180,15 @@ pub(crate) fn body_too_large(size: usize) -> LimitError {
 pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
     let body: RequestBody =
         serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
-    let twice = |what: &str, key: &Key| {
+    let duplicate = |what: &str, key: &Key| {
         invalid(&format!("'{}' has two {what}", escape::abbreviated(key.bytes())))
     };
+
     let mut transaction = Transaction::default();
     for mut item in body.conditions {
         let key = item.take_key()?;
         if transaction.conditions.insert(key.clone(), item.take_condition()?).is_some() {
-            return Err(twice("conditions", &key));
+            return Err(duplicate("conditions", &key));
         }
         item.finish("if")?;
     }
@@ -183,20 +196,22 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
         transaction.reads.push(item.take_key()?);
         item.finish("get")?;
     }
-
-    let puts = body.put.into_iter().map(|item| (true, item));
-    for (is_put, mut item) in puts.chain(body.del.into_iter().map(|item| (false, item))) {
+    for mut item in body.put {
         let key = item.take_key()?;
-        let mut write = KeyWrite::DELETE;
-        if is_put {
-            let value =
-                item.take_value()?.ok_or_else(|| invalid("an element of `put` has no value"))?;
-            write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
-        }
+        let value =
+            item.take_value()?.ok_or_else(|| invalid("an element of `put` has no value"))?;
+        let write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
         if transaction.writes.insert(key.clone(), write).is_some() {
-            return Err(twice("writes", &key));
+            return Err(duplicate("writes", &key));
         }
-        item.finish(if is_put { "put" } else { "del" })?;
+        item.finish("put")?;
+    }
+    for mut item in body.del {
+        let key = item.take_key()?;
+        if transaction.writes.insert(key.clone(), KeyWrite::DELETE).is_some() {
+            return Err(duplicate("writes", &key));
+        }
+        item.finish("del")?;
     }
     Ok(transaction)
 }
@@ -219,16 +234,7 @@ pub(crate) fn decode_response(reads: &[Key], body: &[u8]) -> Result<Vec<Found>, 
     if values.len() != reads.len() {
         return Err(BadField::invalid("values"));
     }
-
-    let found = |mut item: Item| match item.take_value().map_err(|_| BadField::invalid("value"))? {
-        Some(value) => {
-            let version = item.version.ok_or_else(|| BadField::missing("version"))?;
-            Ok(Some((value, version.parse().map_err(|_| BadField::invalid("version"))?)))
-        }
-        None if item.exists == Some(false) => Ok(None),
-        None => Err(BadField::missing("value")),
-    };
-    values.into_iter().map(found).collect()
+    values.into_iter().map(Item::into_found).collect()
 }
 
 /// Returns true if Base64, with its longer field name, is shorter than JSON-escaped `text`.

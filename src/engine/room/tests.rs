@@ -11,7 +11,7 @@ const REVISIONS: Footprint = Footprint { per_client: None, keeps_revisions: true
 
 /// Returns the report of a node with a limit of 100 MB.
 fn using(megabytes: u64) -> Space {
-    Space { used: megabytes * MB, limit: 100 * MB, leap: 0, evictions: 7, has_alarm: false }
+    Space { used: megabytes * MB, limit: 100 * MB, rehash_bytes: 0, evictions: 7, has_alarm: false }
 }
 
 fn admit(account: &mut Account, spaces: &[Option<Space>], demand: Demand) -> Result<(), Error> {

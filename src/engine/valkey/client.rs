@@ -48,19 +48,19 @@ impl ValkeyClient {
 
     /// Runs commands on a connection to `node`. After an error the connection is closed, since a
     /// reply may still come.
-    fn with<T>(
+    fn with_connection<T>(
         &mut self,
         node: &Endpoint,
         run: impl FnOnce(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let place = (node.name.clone(), node.address.clone(), node.is_named);
-        let idle = self.connections.remove(&place).filter(Connection::is_open);
+        let key = (node.name.clone(), node.address.clone(), node.is_named);
+        let idle = self.connections.remove(&key).filter(Connection::is_open);
         let mut connection = match idle {
             Some(connection) => connection,
             None => Connection::open(node, &self.access)?,
         };
         let result = run(&mut connection)?;
-        self.connections.insert(place, connection);
+        self.connections.insert(key, connection);
         Ok(result)
     }
 
@@ -70,20 +70,25 @@ impl ValkeyClient {
             return Ok(self.map.insert(map));
         }
 
-        // Without a healthy node, use the first map, or else report the last error.
         let access = Arc::clone(&self.access);
-        let mut fetched = Err(Error::NoNodes);
+        let mut first_map = None;
+        let mut last_error = Error::NoNodes;
         for node in access.endpoints_from(self.contact) {
-            match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
+            match self.with_connection(&node, |connection| SlotMap::fetch(connection, &access)) {
                 Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
-                Ok(map) => fetched = fetched.or(Ok(map)),
+                Ok(map) => first_map = first_map.or(Some(map)),
                 // Report only errors from named nodes: advertised addresses may be wrong.
-                Err(failure) if node.is_named => fetched = fetched.or(Err(failure)),
+                Err(failure) if node.is_named => last_error = failure,
                 Err(_) => {}
             }
             self.contact += 1;
         }
-        Ok(self.map.insert(fetched?))
+
+        // No node is healthy, so any map will do.
+        match first_map {
+            Some(map) => Ok(self.map.insert(map)),
+            None => Err(last_error),
+        }
     }
 
     /// Returns the node to try first, and a response with the routing fields filled in.
@@ -117,21 +122,21 @@ impl ValkeyClient {
 
         let node = match &request.via {
             Some(via) => map.current(via).clone(),
-            None => shard.nodes[0].clone(),
+            None => shard.primary().clone(),
         };
         Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
     }
 
     /// Returns a node's server info, key count and slot map.
-    fn look_at(&mut self, node: &Endpoint) -> Result<(Server, Option<Reply>, SlotMap), Error> {
+    fn inspect(&mut self, node: &Endpoint) -> Result<(Server, Option<Reply>, SlotMap), Error> {
         let access = Arc::clone(&self.access);
-        self.with(node, |connection| {
+        self.with_connection(node, |connection| {
             let server = Server::ask(connection)?;
             let keys = connection.ask_if_allowed(&["DBSIZE"])?;
             let map = match SlotMap::fetch(connection, &access) {
                 // A known replica counts as responding even if its primary is unreachable.
                 Err(_) if node.id.is_some() && !server.is_cluster => {
-                    SlotMap { is_ok: false, ..SlotMap::alone(node) }
+                    SlotMap { is_ok: false, ..SlotMap::single_node(node) }
                 }
                 fetched => fetched?,
             };
@@ -145,9 +150,10 @@ impl ValkeyClient {
         let mut is_asking = false;
         for _ in 0..MAX_REDIRECTIONS {
             request.note_node(&node);
-            match self.with(&node, |connection| {
+            let outcome = self.with_connection(&node, |connection| {
                 attempt(connection, &access, request, routed.needed, is_asking)
-            })? {
+            })?;
+            match outcome {
                 Attempt::Done(answer) => return Ok(Answer { replicas: routed.replicas, ..answer }),
                 Attempt::Redirected { to, is_temporary } => {
                     self.map = None;
@@ -163,13 +169,18 @@ impl ValkeyClient {
 impl Client for ValkeyClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         let had_map = self.map.is_some();
-        let result = self.send(request).map(|answer| answer.into_report(request));
-        let Err(error) = &result else { return result };
+        let error = match self.send(request) {
+            Ok(answer) => return Ok(answer.into_report(request)),
+            Err(error) => error,
+        };
         self.map = None;
-        // Nothing was sent, and the slots may have changed since they were fetched.
-        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum, ErrorCode::NodeState]
-            .contains(&error.code());
-        if had_map && is_unsent { self.call(request) } else { result }
+
+        // If nothing was sent, the cached map may have been stale. Try once more with a fresh one.
+        let is_unsent = matches!(
+            error.code(),
+            ErrorCode::NoAnswer | ErrorCode::NoQuorum | ErrorCode::NodeState
+        );
+        if had_map && is_unsent { self.call(request) } else { Err(error) }
     }
 
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults {
@@ -183,7 +194,7 @@ impl Client for ValkeyClient {
         // would be incomplete.
         if prefix.is_empty() && self.map()?.replicas.is_none() {
             let node = self.map()?.members[0].clone();
-            if self.with(&node, Server::ask)?.is_cluster {
+            if self.with_connection(&node, Server::ask)?.is_cluster {
                 return Err(hidden_nodes("list all keys"));
             }
         }
@@ -191,42 +202,49 @@ impl Client for ValkeyClient {
         // A scan may return a key twice.
         let mut found = BTreeSet::new();
         for shard in self.map()?.shards.clone() {
-            self.with(&shard.nodes[0], |connection| scan_node(connection, &pattern, &mut found))?;
+            self.with_connection(shard.primary(), |connection| {
+                scan_node(connection, &pattern, &mut found)
+            })?;
         }
         Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
     }
 
     /// A whole scan would visit every key of the store.
     fn check_can_scan(&mut self, _prefix: &str) -> Result<(), Error> {
-        let Some(node) = self.map()?.shards.first().map(|shard| shard.nodes[0].clone()) else {
-            return Ok(());
-        };
-        self.with(&node, |connection| connection.ask(&["SCAN", "0", "COUNT", "1"]).map(drop))
+        let Some(shard) = self.map()?.shards.first() else { return Ok(()) };
+        let node = shard.primary().clone();
+        self.with_connection(&node, |connection| {
+            connection.ask(&["SCAN", "0", "COUNT", "1"]).map(drop)
+        })
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let (server, keys, map) = match self.look_at(node) {
+        let (server, keys, map) = match self.inspect(node) {
+            // The node's id may have changed, so retry with the id from the slot map.
             Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
                 let current = self.map().map_err(|_| failure)?.current(node).clone();
-                self.look_at(&current)?
+                self.inspect(&current)?
             }
-            seen => seen?,
+            result => result?,
         };
 
         let info = server.info.as_deref().unwrap_or_default();
+        let is_link_up = field(info, "master_link_status").is_none_or(|link| link == "up");
+        let role = match server.is_replica {
+            Some(true) => Some(Role::Replica),
+            Some(false) => Some(Role::Primary),
+            None => None,
+        };
+        let keys = match keys {
+            Some(Reply::Integer(keys)) => Some(keys.unsigned_abs()),
+            _ => None,
+        };
         Ok(NodeView {
             version: server.version,
-            role: server
-                .is_replica
-                .map(|is_replica| if is_replica { Role::Replica } else { Role::Primary }),
-            keys: if let Some(Reply::Integer(keys)) = keys {
-                Some(keys.unsigned_abs())
-            } else {
-                None
-            },
+            role,
+            keys,
             bytes: field(info, "used_memory").and_then(|bytes| bytes.parse().ok()),
-            is_ready: map.is_ok
-                && field(info, "master_link_status").is_none_or(|link| link == "up"),
+            is_ready: map.is_ok && is_link_up,
             outage: None,
             members: map.members.clone(),
             suspected: Vec::new(),
@@ -279,17 +297,17 @@ fn get_with_ttl(
     if connection.ask_if_allowed(&["MULTI"])?.is_none() {
         return get_around_ttl(connection, key);
     }
-    let queued =
-        [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
-    let executed = connection.send(&["EXEC"], false)?;
+    let get = connection.send(&[b"GET", key], false)?;
+    let pttl = connection.send(&[b"PTTL", key], false)?;
+    let exec = connection.send(&["EXEC"], false)?;
     // Any error fails the whole request, or the value would appear to have no TTL.
-    if let Some(error) =
-        queued.iter().chain([&executed]).find(|reply| matches!(reply, Reply::Error(_)))
-    {
-        return Ok((error.clone(), None));
+    for reply in [&get, &pttl, &exec] {
+        if let Reply::Error(_) = reply {
+            return Ok((reply.clone(), None));
+        }
     }
 
-    let Reply::Array(replies) = executed else { return Err(refused(&connection.node, UNEXPECTED)) };
+    let Reply::Array(replies) = exec else { return Err(refused(&connection.node, UNEXPECTED)) };
     match <[Reply; 2]>::try_from(replies) {
         Ok([value, Reply::Integer(milliseconds)]) => Ok((value, ttl_of(milliseconds))),
         _ => Err(refused(&connection.node, UNEXPECTED)),
@@ -305,13 +323,13 @@ fn get_around_ttl(
     let mut value = connection.send(&[b"GET", key], false)?;
     for _ in 0..MAX_READS {
         let ttl = connection.send(&[b"PTTL", key], false)?;
-        let again = connection.send(&[b"GET", key], false)?;
+        let reread = connection.send(&[b"GET", key], false)?;
         match ttl {
             Reply::Error(_) => return Ok((ttl, None)),
-            Reply::Integer(milliseconds) if again == value => {
+            Reply::Integer(milliseconds) if reread == value => {
                 return Ok((value, ttl_of(milliseconds)));
             }
-            _ => value = again,
+            _ => value = reread,
         }
     }
     Err(Error::Contended { may_have_written: false })
@@ -339,7 +357,7 @@ fn redirection(
     let shard = map
         .shard_of(request.key)
         .ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
-    Ok(Attempt::Redirected { to: shard.nodes[0].clone(), is_temporary: false })
+    Ok(Attempt::Redirected { to: shard.primary().clone(), is_temporary: false })
 }
 
 /// Returns E122 for a user who may not list the cluster's nodes.
@@ -374,6 +392,7 @@ fn attempt(
         connection.send(&["READWRITE"], false)?;
     }
 
+    // Turn each kind of failure into its error.
     let existed = match &reply {
         Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
             return Err(Error::unchanged(request.key, Unchanged::NotANumber));
@@ -391,12 +410,14 @@ fn attempt(
             return Err(Error::unchanged(request.key, Unchanged::Condition(found)));
         }
         Reply::Integer(deleted) => *deleted > 0,
+        // `SET NX` returns null if the key has a value.
         Reply::Null => request.only_if_absent,
         _ => false,
     };
     if request.is_write() && needed > 1 {
         wait_for_replicas(connection, access, needed)?;
     }
+
     let acks = vec![connection.node.name.clone()];
     let value = match (request.action, &reply) {
         (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => {
@@ -426,50 +447,50 @@ fn is_expected(request: &Request, reply: &Reply) -> bool {
     }
 }
 
+/// Returns the words of the command that executes `request`.
 fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
-    let key = request.key.bytes().to_vec();
-    let write = |value: Option<&Value>| {
-        let Some(value) = value else { return vec!["DEL".into(), key.clone()] };
-        let mut words = vec!["SET".into(), key.clone(), value.to_vec()];
-        if let Some(ttl) = request.ttl {
-            words.extend(["PX".into(), ttl.as_micros().div_ceil(1_000).to_string().into()]);
-        }
-        if request.only_if_absent {
-            words.push("NX".into());
-        }
-        words
-    };
+    let key = request.key.bytes();
     Ok(match request.action {
-        KeyAction::Get => vec!["GET".into(), key],
-        KeyAction::Put(value) => write(Some(value)),
-        KeyAction::Delete => write(None),
+        KeyAction::Get => vec!["GET".into(), key.into()],
+        KeyAction::Put(value) => write_command(request, Some(value)),
+        KeyAction::Delete => write_command(request, None),
         KeyAction::Change(KeyChange::Increment(by)) => {
-            vec!["INCRBY".into(), key, by.to_string().into()]
+            vec!["INCRBY".into(), key.into(), by.to_string().into()]
         }
         KeyAction::Change(KeyChange::Write { value, condition }) => {
-            let (test, expected) = match condition {
-                Condition::Absent => ("absent", &[][..]),
-                Condition::Present => ("present", &[][..]),
-                Condition::Value(expected) => ("equal", &expected[..]),
-                Condition::Version(_) => {
-                    return Err(unsupported(
-                        "keys have no versions in this store",
-                        "use `--if OLD`",
-                    ));
-                }
-            };
-            let script = [
-                "EVAL".into(),
-                WRITE_IF.into(),
-                "1".into(),
-                key.clone(),
-                test.into(),
-                expected.to_vec(),
-            ];
-            script.into_iter().chain(write(value.as_ref())).collect()
+            let mut words = vec!["EVAL".into(), WRITE_IF.into(), "1".into(), key.into()];
+            words.extend(condition_arguments(condition)?);
+            words.extend(write_command(request, value.as_ref()));
+            words
         }
         KeyAction::Transaction(_) => return Err(no_transactions()),
     })
+}
+
+/// Returns a `SET` of `value`, or a `DEL` if it is `None`.
+fn write_command(request: &Request, value: Option<&Value>) -> Vec<Vec<u8>> {
+    let key = request.key.bytes().to_vec();
+    let Some(value) = value else { return vec!["DEL".into(), key] };
+    let mut words = vec!["SET".into(), key, value.to_vec()];
+    if let Some(ttl) = request.ttl {
+        words.extend(["PX".into(), ttl.as_micros().div_ceil(1_000).to_string().into()]);
+    }
+    if request.only_if_absent {
+        words.push("NX".into());
+    }
+    words
+}
+
+/// Returns the first two arguments of [`WRITE_IF`]: the kind of test, and the expected value.
+fn condition_arguments(condition: &Condition) -> Result<[Vec<u8>; 2], Error> {
+    match condition {
+        Condition::Absent => Ok(["absent".into(), Vec::new()]),
+        Condition::Present => Ok(["present".into(), Vec::new()]),
+        Condition::Value(expected) => Ok(["equal".into(), expected.to_vec()]),
+        Condition::Version(_) => {
+            Err(unsupported("keys have no versions in this store", "use `--if OLD`"))
+        }
+    }
 }
 
 /// Runs the command in `ARGV[3..]` if the condition holds, or else returns the current value in a

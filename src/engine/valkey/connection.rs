@@ -33,44 +33,45 @@ impl Connection {
         let mut connection = Connection { node: node.clone(), stream };
 
         // Verify the id before sending the password, unless the server reveals it only after login.
-        let is_proven = node.is_named || connection.prove()?;
+        let is_verified = node.is_named || connection.verify_id()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
             // The reply is not shown, because a server that lacks the command repeats its
             // arguments.
             if let Reply::Error(_) = connection.send(&login, false)? {
-                return Err(if is_proven {
+                return Err(if is_verified {
                     denied(node, "it does not accept the user or the password")
                 } else {
                     unproven(node)
                 });
             }
         }
-        if !is_proven && !connection.prove()? {
+        if !is_verified && !connection.verify_id()? {
             return Err(unproven(node));
         }
 
         if access.database != 0 {
-            match connection.send(&["SELECT", &access.database.to_string()], false)? {
-                Reply::Error(why) if why.starts_with("ERR") => {
-                    let message =
-                        format!("{} has no database {}: {why}", node.name, access.database);
-                    return Err(error(
-                        ErrorCode::Usage,
-                        message,
-                        "correct or omit the number at the end of the URL",
-                    ));
-                }
-                Reply::Error(why) => return Err(connection.refusal(&why)),
-                _ => {}
-            }
+            connection.select(access.database)?;
         }
         Ok(connection)
     }
 
+    /// Switches to another database.
+    fn select(&mut self, database: u32) -> Result<(), Error> {
+        match self.send(&["SELECT", &database.to_string()], false)? {
+            Reply::Error(why) if why.starts_with("ERR") => {
+                let message = format!("{} has no database {database}: {why}", self.node.name);
+                let hint = "correct or omit the number at the end of the URL";
+                Err(error(ErrorCode::Usage, message, hint))
+            }
+            Reply::Error(why) => Err(self.refusal(&why)),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns true if the server has the expected id, or false if it reports none. Fails on a
     /// different id.
-    fn prove(&mut self) -> Result<bool, Error> {
+    fn verify_id(&mut self) -> Result<bool, Error> {
         match self.reported_id()? {
             Some(id) if self.node.id.as_ref() == Some(&id) => Ok(true),
             None => Ok(false),
@@ -105,6 +106,7 @@ impl Connection {
     /// Returns false if the server has closed the connection. A write that was sent on it would be
     /// indeterminate.
     pub fn is_open(&self) -> bool {
+        // An open, idle connection has nothing to read, so a non-blocking peek would block.
         let tcp = self.stream.tcp();
         let peeked = tcp.set_nonblocking(true).and_then(|()| tcp.peek(&mut [0]));
         let is_idle = peeked.is_err_and(|failure| failure.kind() == ErrorKind::WouldBlock);
@@ -183,6 +185,7 @@ impl Connection {
         }
     }
 
+    /// Writes `commands` as RESP arrays, and reads until each has its reply.
     fn exchange<W: AsRef<[u8]>>(
         &mut self,
         commands: &[impl AsRef<[W]>],
@@ -247,8 +250,12 @@ pub fn replication_id(info: &str, role: &str) -> Option<String> {
 fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
     let mut result = Err(io::Error::other("the host has no address"));
     for address in address.to_socket_addrs()? {
-        result = result.or_else(|_| TcpStream::connect_timeout(&address, access.timeout()));
+        result = TcpStream::connect_timeout(&address, access.timeout());
+        if result.is_ok() {
+            break;
+        }
     }
+
     let stream = result?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(access.timeout()))?;

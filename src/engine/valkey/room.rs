@@ -47,19 +47,22 @@ fn parse(info: &str) -> Option<Space> {
         .filter_map(number)
         .filter(|limit| *limit > 0);
     let evictions = number("evicted_keys").unwrap_or(0);
-    // A line such as `db0:keys=7,expires=0`. A full hash table is replaced by one with two pointers
-    // for each key.
-    let keys = |line: &str| {
-        line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok()
-    };
-    let leap = info.lines().filter_map(keys).max().unwrap_or(0).saturating_mul(16);
+    // A full hash table is replaced by one with two pointers for each key.
+    let most_keys = info.lines().filter_map(key_count).max().unwrap_or(0);
+    let rehash_bytes = most_keys.saturating_mul(16);
     Some(Space {
         used: number("used_memory")?,
         limit: limits.min()?,
-        leap,
+        rehash_bytes,
         evictions,
         has_alarm: false,
     })
+}
+
+/// Returns the number of keys in a line such as `db0:keys=7,expires=0`.
+fn key_count(line: &str) -> Option<u64> {
+    let (_database, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+    rest.split(',').next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -80,6 +83,6 @@ mod tests {
         let space = parse(
             "used_memory:1\r\nmaxmemory:9\r\ndb0:keys=2,expires=0\r\ndb3:keys=65530,expires=0\r\n",
         );
-        assert_eq!(space.map(|space| space.leap), Some(1_048_480));
+        assert_eq!(space.map(|space| space.rehash_bytes), Some(1_048_480));
     }
 }

@@ -21,19 +21,15 @@ impl Server {
         let (mode, version, role) = match &info {
             Some(info) => {
                 // Valkey also reports the version of Redis that it is compatible with.
-                let either =
-                    |valkey, redis| field(info, valkey).or(field(info, redis)).map(str::to_owned);
-                let role = field(info, "role").map(str::to_owned);
-                (
-                    either("server_mode", "redis_mode"),
-                    either("valkey_version", "redis_version"),
-                    role,
-                )
+                let text = |name| field(info, name).map(str::to_owned);
+                let mode = text("server_mode").or(text("redis_mode"));
+                let version = text("valkey_version").or(text("redis_version"));
+                (mode, version, text("role"))
             }
             None => {
                 let hello = connection.ask_if_allowed(&["HELLO", "2"])?;
-                let entry = |name| entry(hello.as_ref()?, name);
-                (entry("mode"), entry("version"), entry("role"))
+                let text = |name| entry(hello.as_ref()?, name);
+                (text("mode"), text("version"), text("role"))
             }
         };
 

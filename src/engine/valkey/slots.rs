@@ -1,5 +1,13 @@
 //! A node's view of its cluster: which primary serves each of the 16,384 hash slots, and which
 //! nodes replicate it.
+//!
+//! The view comes from one node, the *contact*. In cluster mode, the contact lists all nodes and
+//! their slots in reply to `CLUSTER NODES`. Any other server counts as a single shard that has all
+//! slots, and the `INFO` of its primary lists the replicas.
+//!
+//! Nodes are listed at the addresses that they advertise, which may reach a different server from
+//! this machine. Each such endpoint therefore carries the node's id, for [`Connection::open`] to
+//! verify.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -42,64 +50,68 @@ impl SlotMap {
     /// as one shard.
     pub fn fetch(connection: &mut Connection, access: &Access) -> Result<SlotMap, Error> {
         let server = Server::ask(connection)?;
-        let asked = &connection.node.clone();
+        let contact = connection.node.clone();
+        let is_replica = server.is_replica == Some(true);
         let map = if server.is_cluster {
-            let nodes = connection.text_if_allowed(&["CLUSTER", "NODES"])?;
-            let state = connection.text_if_allowed(&["CLUSTER", "INFO"])?;
-            let is_ok = state.is_none_or(|state| field(&state, "cluster_state") == Some("ok"));
-            let map = match nodes {
-                Some(nodes) => SlotMap::parse(&nodes, asked, &access.endpoints()),
-                None => SlotMap::alone(asked),
-            };
-            SlotMap { is_ok, ..map }
+            SlotMap::from_cluster(connection, &contact, access)?
         } else {
             match &server.info {
-                Some(info) if server.is_replica == Some(true) => {
-                    SlotMap::from_replica(info, asked, access)?
-                }
-                Some(info) => SlotMap::from_primary(info, asked),
-                None => SlotMap::alone(asked),
+                Some(info) if is_replica => SlotMap::from_replica(info, &contact, access)?,
+                Some(info) => SlotMap::from_primary(info, &contact),
+                None => SlotMap::single_node(&contact),
             }
         };
 
-        access.replicas.fetch_max(map.replicas.unwrap_or(0), Ordering::Relaxed);
-        if asked.is_named && map.replicas.is_some() {
-            let primaries = match &map.shards[..] {
-                [shard] => format!("its primary {}", shard.nodes[0].name),
-                _ => "the primaries of its cluster".to_owned(),
-            };
-            let detour =
-                format!("{} is a replica, so writes and reads go to {primaries}", asked.address);
-            *locked(&access.detour) =
-                if server.is_replica == Some(true) { Some(detour) } else { None };
+        // A user who may not see the other nodes has learned nothing about them.
+        let Some(replicas) = map.replicas else { return Ok(map) };
+        access.replicas.fetch_max(replicas, Ordering::Relaxed);
+        if contact.is_named {
+            let notice = if is_replica { Some(map.redirect_notice(&contact)) } else { None };
+            *locked(&access.redirect_notice) = notice;
         }
         Ok(map)
     }
 
+    /// Returns the slot map of a `contact` in cluster mode.
+    fn from_cluster(
+        connection: &mut Connection,
+        contact: &Endpoint,
+        access: &Access,
+    ) -> Result<SlotMap, Error> {
+        let nodes = connection.text_if_allowed(&["CLUSTER", "NODES"])?;
+        let info = connection.text_if_allowed(&["CLUSTER", "INFO"])?;
+        let is_ok = info.is_none_or(|info| field(&info, "cluster_state") == Some("ok"));
+        let map = match nodes {
+            Some(nodes) => SlotMap::parse(&nodes, contact, &access.endpoints()),
+            None => SlotMap::single_node(contact),
+        };
+        Ok(SlotMap { is_ok, ..map })
+    }
+
     /// Returns the slot map of a node that reports no other nodes.
-    pub fn alone(node: &Endpoint) -> SlotMap {
+    pub fn single_node(node: &Endpoint) -> SlotMap {
         SlotMap { replicas: None, ..SlotMap::from_shard(vec![node.clone()]) }
     }
 
+    /// Returns the map of one shard that has all slots. The first of `nodes` is its primary.
     fn from_shard(nodes: Vec<Endpoint>) -> SlotMap {
         let replicas = Some(nodes.len());
         let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone() }];
         SlotMap { members: nodes, shards, is_ok: true, replicas, migrating: BTreeMap::new() }
     }
 
+    /// Builds the map from the `INFO` of a primary that is not in cluster mode.
     fn from_primary(info: &str, primary: &Endpoint) -> SlotMap {
         let mut nodes = vec![Endpoint { id: replication_id(info, "master"), ..primary.clone() }];
-        // A line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
-        let replica = |number| {
-            let (host, rest) = field(info, &format!("slave{number}"))?
-                .strip_prefix("ip=")?
-                .split_once(",port=")?;
-            Some((host, rest.split(',').next()?))
-        };
-        // A client that only fetches a backup has no port.
-        for (host, port) in (0..).map_while(replica).filter(|(_, port)| *port != "0") {
-            let address = join(host, port);
+        for number in 0.. {
+            let Some((host, port)) = replica_address(info, number) else { break };
+            // A client that only fetches a backup has no port.
+            if port == "0" {
+                continue;
+            }
+
             // Replicas share an id, so trust only the first one at each address.
+            let address = host_port(host, port);
             let is_first = nodes[1..].iter().all(|node| node.address != address);
             let id = if is_first { replication_id(info, "slave") } else { None };
             nodes.push(advertised(address, id, &nodes));
@@ -107,109 +119,91 @@ impl SlotMap {
         SlotMap::from_shard(nodes)
     }
 
-    /// Builds the map from the replica's primary, because a replica does not know its siblings.
+    /// Builds the map from the `INFO` of a replica that is not in cluster mode. Asks its primary,
+    /// because a replica does not know its siblings.
     fn from_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
-        let [host, port, own_port] =
-            ["master_host", "master_port", "tcp_port"].map(|name| field(info, name).unwrap_or(""));
-        let id = replication_id(info, "master");
-        let known = access.endpoints().into_iter().find(|node| node.id == id);
-        let primary = known
-            .unwrap_or_else(|| advertised(join(host, port), id, std::slice::from_ref(replica)));
+        let is_link_up = field(info, "master_link_status") == Some("up");
+        let primary = primary_endpoint(info, replica, access);
         let mut connection = match Connection::open(&primary, access) {
-            Err(failure)
-                if failure.code() == ErrorCode::NodeState
-                    && field(info, "master_link_status") != Some("up") =>
-            {
-                let message = format!(
-                    "{} is a replica that has not synchronized with its primary",
-                    replica.name
-                );
-                return Err(error(
-                    ErrorCode::NoLeader,
-                    message,
-                    "wait until it has, or pass `--connect` the primary's address",
-                ));
+            Ok(connection) => connection,
+            // A replica learns its primary's replication id only when they synchronize.
+            Err(failure) if failure.code() == ErrorCode::NodeState && !is_link_up => {
+                return Err(not_synchronized(replica));
             }
-            opened => opened?,
+            Err(failure) => return Err(failure),
         };
         let primary_info = connection.text(&["INFO"])?;
         if field(&primary_info, "role") != Some("master") {
             return Err(unproven(&primary));
         }
 
-        // The primary may know this replica by another host, and does not list it while their link
-        // is down.
+        // Replace the primary's entry for this replica with the endpoint that reached it.
         let mut nodes = SlotMap::from_primary(&primary_info, &primary).members;
-        let own_port = format!(":{own_port}");
-        let at_address = (1..nodes.len()).find(|at| nodes[*at].address == replica.address);
-        let at_port: Vec<usize> =
-            (1..nodes.len()).filter(|at| nodes[*at].address.ends_with(&own_port)).collect();
-        let itself = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
-        match (at_address, &at_port[..]) {
-            // The port identifies the replica only if no other replica has it.
-            (Some(at), _) | (None, &[at]) => {
-                nodes[at] = Endpoint { name: nodes[at].name.clone(), ..itself };
-            }
-            _ if field(info, "master_link_status") != Some("up") => nodes.push(itself),
-            // Its entry is ambiguous. Keep it as an extra member, because the URL must remain the
-            // first contact.
-            _ => {
-                return Ok(SlotMap {
-                    members: [&nodes[..], &[itself]].concat(),
-                    ..SlotMap::from_shard(nodes)
-                });
-            }
+        let replica = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
+        let port = field(info, "tcp_port").unwrap_or("");
+        if let Some(entry) = find_replica(&mut nodes[1..], &replica.address, port) {
+            *entry = Endpoint { name: entry.name.clone(), ..replica };
+            return Ok(SlotMap::from_shard(nodes));
         }
-        Ok(SlotMap::from_shard(nodes))
+
+        // The primary does not list a replica while their link is down.
+        if !is_link_up {
+            nodes.push(replica);
+            return Ok(SlotMap::from_shard(nodes));
+        }
+
+        // The replica's entry is ambiguous. Keep it as an extra member, because the URL must remain
+        // the first contact.
+        let mut map = SlotMap::from_shard(nodes);
+        map.members.push(replica);
+        Ok(map)
     }
 
-    /// Parses `asked`'s reply to `CLUSTER NODES`. The `known` nodes keep their names.
-    fn parse(text: &str, asked: &Endpoint, known: &[Endpoint]) -> SlotMap {
-        let mut taken = [known, std::slice::from_ref(asked)].concat();
+    /// Parses the reply of `contact` to `CLUSTER NODES`. The `known` nodes keep their names.
+    fn parse(text: &str, contact: &Endpoint, known: &[Endpoint]) -> SlotMap {
+        // Each parsed node becomes known, so that no later node takes its name.
+        let mut known = known.to_vec();
+        known.push(contact.clone());
         let mut lines = Vec::new();
         for line in text.lines() {
-            if let Some(line) = NodeLine::parse(line, asked, &taken) {
-                taken.push(line.endpoint.clone());
+            if let Some(line) = NodeLine::parse(line, contact, &known) {
+                known.push(line.endpoint.clone());
                 lines.push(line);
             }
         }
 
-        let shard = |primary: &NodeLine| {
-            let replicas = lines.iter().filter(|line| line.primary == primary.id);
-            let mut nodes: Vec<Endpoint> = replicas.map(|line| line.endpoint.clone()).collect();
-            nodes.sort_by(|one, other| one.name.cmp(&other.name));
-            nodes.insert(0, primary.endpoint.clone());
-            Shard { slots: primary.slots.clone(), nodes }
-        };
-        let mut shards: Vec<Shard> =
-            lines.iter().filter(|line| !line.slots.is_empty()).map(shard).collect();
+        let primaries = lines.iter().filter(|line| !line.slots.is_empty());
+        let mut shards: Vec<Shard> = primaries.map(|primary| Shard::new(primary, &lines)).collect();
         shards.sort_by_key(|shard| *shard.slots[0].start());
 
-        // A replaced primary is listed without a shard. Count it anyway, or the quorum would
-        // shrink.
-        let replaced = lines
-            .iter()
-            .filter(|line| line.is_down && line.primary == "-" && line.slots.is_empty())
-            .count();
-        let sizes = || shards.iter().map(|shard| shard.nodes.len());
-        let mean = (sizes().sum::<usize>() + replaced).div_ceil(shards.len().max(1));
-        let replicas = Some(sizes().max().unwrap_or(1).max(mean));
+        let mut migrating = BTreeMap::new();
+        for &(slot, receiver_id) in lines.iter().flat_map(|line| &line.migrating) {
+            if let Some(receiver) = lines.iter().find(|line| line.id == receiver_id) {
+                migrating.insert(slot, receiver.endpoint.clone());
+            }
+        }
 
-        let receiver = |(slot, id): &(u16, &str)| {
-            Some((*slot, lines.iter().find(|line| line.id == *id)?.endpoint.clone()))
-        };
-        let migrating =
-            lines.iter().flat_map(|line| &line.migrating).filter_map(receiver).collect();
+        let replicas = Some(replica_count(&shards, &lines));
         let members = lines.iter().map(|line| line.endpoint.clone()).collect();
         SlotMap { members, shards, is_ok: false, replicas, migrating }
     }
 
+    /// Returns the notice that requests bypass `replica`, which the user has connected to.
+    fn redirect_notice(&self, replica: &Endpoint) -> String {
+        let primaries = match &self.shards[..] {
+            [shard] => format!("its primary {}", shard.primary().name),
+            _ => "the primaries of its cluster".to_owned(),
+        };
+        format!("{} is a replica, so writes and reads go to {primaries}", replica.address)
+    }
+
     /// Returns `node` with its current id. Replication ids can change, for example on restart.
     pub fn current<'a>(&'a self, node: &'a Endpoint) -> &'a Endpoint {
-        self.members
-            .iter()
-            .find(|member| member.name == node.name && !node.is_named)
-            .unwrap_or(node)
+        // The id of a named node is never verified.
+        if node.is_named {
+            return node;
+        }
+        self.members.iter().find(|member| member.name == node.name).unwrap_or(node)
     }
 
     pub fn shard_of(&self, key: &Key) -> Option<&Shard> {
@@ -219,18 +213,35 @@ impl SlotMap {
 
     /// Returns the slots of a primary.
     pub fn slots_of(&self, primary: &str) -> Vec<u16> {
-        let shards = self.shards.iter().filter(|shard| shard.nodes[0].name == primary);
+        let shards = self.shards.iter().filter(|shard| shard.primary().name == primary);
         shards.flat_map(|shard| shard.slots.clone()).flatten().collect()
     }
 }
 
 impl Shard {
+    /// Returns the shard of `primary`, with its replicas from `lines`.
+    fn new(primary: &NodeLine, lines: &[NodeLine]) -> Shard {
+        let replicas = lines.iter().filter(|line| line.primary == primary.id);
+        let mut nodes: Vec<Endpoint> = replicas.map(|line| line.endpoint.clone()).collect();
+        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        nodes.insert(0, primary.endpoint.clone());
+        Shard { slots: primary.slots.clone(), nodes }
+    }
+
+    pub fn primary(&self) -> &Endpoint {
+        &self.nodes[0]
+    }
+
     pub fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
 }
 
-/// One line of `CLUSTER NODES`.
+/// One line of `CLUSTER NODES`, such as:
+///
+/// ```text
+/// ID 10.0.0.2:7002@17002 myself,master - 0 0 2 connected 0-99 120 [5->-RECEIVER_ID]
+/// ```
 struct NodeLine<'a> {
     id: &'a str,
     endpoint: Endpoint,
@@ -244,7 +255,7 @@ struct NodeLine<'a> {
 
 impl<'a> NodeLine<'a> {
     /// Returns `None` for a node that is not a member yet.
-    fn parse(line: &'a str, asked: &Endpoint, known: &[Endpoint]) -> Option<NodeLine<'a>> {
+    fn parse(line: &'a str, contact: &Endpoint, known: &[Endpoint]) -> Option<NodeLine<'a>> {
         let words: Vec<&'a str> = line.split(' ').collect();
         let [id, address, flags, primary, _ping, _pong, _epoch, _link, slots @ ..] = &words[..]
         else {
@@ -254,35 +265,109 @@ impl<'a> NodeLine<'a> {
             return None;
         }
 
-        let address = normalized(address.split('@').next()?, asked);
-        // Local nodes are matched by address. Behind a load balancer, the URL may reach a different
-        // node each time, so `asked`'s name is reserved for the node that replied.
-        let is_it = |node: &&Endpoint| match &node.id {
-            Some(known_id) => known_id == id,
-            None => node.address == address,
+        // The port of the cluster bus follows the `@`.
+        let address = normalized(address.split('@').next()?, contact);
+        let endpoint = if flags.contains("myself") {
+            Endpoint { id: Some((*id).to_owned()), ..contact.clone() }
+        } else {
+            peer_endpoint(id, address, contact, known)
         };
-        let endpoint = match known.iter().filter(|node| node.name != asked.name).find(is_it) {
-            _ if flags.contains("myself") => {
-                Endpoint { id: Some((*id).to_owned()), ..asked.clone() }
-            }
-            Some(node) if node.is_named => node.clone(),
-            Some(node) => Endpoint { address, ..node.clone() },
-            None => advertised(address, Some((*id).to_owned()), known),
-        };
-        // A slot that is being moved is listed once more, in brackets. That does not parse, and is
-        // left out.
-        let range = |word: &&str| {
-            let (first, last) = word.split_once('-').unwrap_or((word, word));
-            Some(first.parse().ok()?..=last.parse().ok()?)
-        };
-        let handover = |word: &&'a str| {
-            let (slot, receiver) = word.strip_prefix('[')?.strip_suffix(']')?.split_once("->-")?;
-            Some((slot.parse().ok()?, receiver))
-        };
-        let migrating = slots.iter().filter_map(handover).collect();
-        let slots = slots.iter().filter_map(range).collect();
-        Some(NodeLine { id, endpoint, primary, is_down: flags.contains("fail"), slots, migrating })
+        Some(NodeLine {
+            id,
+            endpoint,
+            primary,
+            is_down: flags.contains("fail"),
+            // A migrating slot is listed twice: among the ranges, and once more in brackets.
+            slots: slots.iter().copied().filter_map(parse_range).collect(),
+            migrating: slots.iter().copied().filter_map(parse_migration).collect(),
+        })
     }
+
+    /// Returns true for a failed primary whose slots another node has taken over.
+    fn is_replaced_primary(&self) -> bool {
+        self.is_down && self.primary == "-" && self.slots.is_empty()
+    }
+}
+
+/// Parses `FIRST-LAST` or a single slot.
+fn parse_range(word: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = word.split_once('-').unwrap_or((word, word));
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
+/// Parses `[SLOT->-RECEIVER_ID]`.
+fn parse_migration(word: &str) -> Option<(u16, &str)> {
+    let (slot, receiver_id) = word.strip_prefix('[')?.strip_suffix(']')?.split_once("->-")?;
+    Some((slot.parse().ok()?, receiver_id))
+}
+
+/// Returns the number of nodes that a shard should have.
+fn replica_count(shards: &[Shard], lines: &[NodeLine]) -> usize {
+    let largest = shards.iter().map(|shard| shard.nodes.len()).max().unwrap_or(1);
+
+    // A replaced primary is listed without a shard. Count it anyway, or the quorum would shrink.
+    let in_shards: usize = shards.iter().map(|shard| shard.nodes.len()).sum();
+    let replaced = lines.iter().filter(|line| line.is_replaced_primary()).count();
+    let mean = (in_shards + replaced).div_ceil(shards.len().max(1));
+    largest.max(mean)
+}
+
+/// Returns the endpoint of a cluster node other than `contact`. A `known` node keeps its name.
+fn peer_endpoint(id: &str, address: String, contact: &Endpoint, known: &[Endpoint]) -> Endpoint {
+    // Behind a load balancer, the URL may reach a different node each time, so the contact's name
+    // is reserved for the node that replied.
+    let mut candidates = known.iter().filter(|node| node.name != contact.name);
+    let known_node = candidates.find(|node| match &node.id {
+        Some(known_id) => known_id == id,
+        // Local nodes have no id, and are matched by address.
+        None => node.address == address,
+    });
+    match known_node {
+        Some(node) if node.is_named => node.clone(),
+        Some(node) => Endpoint { address, ..node.clone() },
+        None => advertised(address, Some(id.to_owned()), known),
+    }
+}
+
+/// Returns the endpoint of the primary that the `info` of `replica` names.
+fn primary_endpoint(info: &str, replica: &Endpoint, access: &Access) -> Endpoint {
+    let id = replication_id(info, "master");
+    if let Some(primary) = access.endpoints().into_iter().find(|node| node.id == id) {
+        return primary;
+    }
+    let host = field(info, "master_host").unwrap_or("");
+    let port = field(info, "master_port").unwrap_or("");
+    advertised(host_port(host, port), id, std::slice::from_ref(replica))
+}
+
+/// Returns the host and the port in a line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
+fn replica_address(info: &str, number: usize) -> Option<(&str, &str)> {
+    let line = field(info, &format!("slave{number}"))?;
+    let (host, rest) = line.strip_prefix("ip=")?.split_once(",port=")?;
+    Some((host, rest.split(',').next()?))
+}
+
+/// Finds the entry of the replica at `address` in its primary's list. The primary may know it by
+/// another host, so the `port` that it listens on suffices if no other replica has it.
+fn find_replica<'a>(
+    replicas: &'a mut [Endpoint],
+    address: &str,
+    port: &str,
+) -> Option<&'a mut Endpoint> {
+    if let Some(index) = replicas.iter().position(|node| node.address == address) {
+        return Some(&mut replicas[index]);
+    }
+    let suffix = format!(":{port}");
+    let mut with_port = replicas.iter_mut().filter(|node| node.address.ends_with(&suffix));
+    let first = with_port.next();
+    if with_port.next().is_none() { first } else { None }
+}
+
+fn not_synchronized(replica: &Endpoint) -> Error {
+    let message =
+        format!("{} is a replica that has not synchronized with its primary", replica.name);
+    let hint = "wait until it has, or pass `--connect` the primary's address";
+    error(ErrorCode::NoLeader, message, hint)
 }
 
 /// Returns an unverified endpoint named after its address, with a numeric suffix if that name is
@@ -297,16 +382,19 @@ fn advertised(address: String, id: Option<String>, others: &[Endpoint]) -> Endpo
     Endpoint { name, address, id, is_named: false }
 }
 
-/// Normalizes a reported address to `HOST:PORT`. An empty host means `asked`'s host.
-fn normalized(address: &str, asked: &Endpoint) -> String {
-    match (address.rsplit_once(':'), asked.address.rsplit_once(':')) {
-        (Some(("", port)), Some((own_host, _))) => format!("{own_host}:{port}"),
-        (Some((host, port)), _) => join(host, port),
-        (None, _) => address.to_owned(),
+/// Normalizes a reported address to `HOST:PORT`. An empty host means the contact's host.
+fn normalized(address: &str, contact: &Endpoint) -> String {
+    let Some((host, port)) = address.rsplit_once(':') else { return address.to_owned() };
+    if host.is_empty()
+        && let Some((contact_host, _)) = contact.address.rsplit_once(':')
+    {
+        return format!("{contact_host}:{port}");
     }
+    host_port(host, port)
 }
 
-fn join(host: &str, port: &str) -> String {
+/// Joins a host and a port, with brackets around an IPv6 address.
+fn host_port(host: &str, port: &str) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -324,16 +412,16 @@ d 10.0.0.4:7004@17004 handshake - 0 0 0 connected
 e 10.0.0.5:7005@17005 master,fail - 0 0 0 disconnected
 ";
 
-        let asked = Endpoint::named("asked", "db:7001");
-        let map = SlotMap::parse(text, &asked, &[]);
+        let contact = Endpoint::named("contact", "db:7001");
+        let map = SlotMap::parse(text, &contact, &[]);
         assert_eq!(map.members.len(), 4);
 
         // The slots of these keys are 7,092 and 12,182.
         let replicas = |key| map.shard_of(&Key::new(key).unwrap()).unwrap().names();
-        assert_eq!(replicas("apple"), ["asked"]);
+        assert_eq!(replicas("apple"), ["contact"]);
         assert_eq!(replicas("foo"), ["[::1]:7002", "10.0.0.3:7003"]);
-        assert_eq!(map.slots_of("asked").len(), 8_191);
-        assert_eq!(map.migrating[&5].name, "asked");
+        assert_eq!(map.slots_of("contact").len(), 8_191);
+        assert_eq!(map.migrating[&5].name, "contact");
     }
 
     #[test]

@@ -47,11 +47,11 @@ fn circumstances(operation: &RecordedOp) -> String {
     if matches!(operation.action, Action::Initial(_)) {
         return "before the first request".to_owned();
     }
-    let node = match &operation.node {
-        Some(node) => format!(" to {}", short(node.as_bytes(), 21)),
+    let target = match &operation.node {
+        Some(name) => format!(" to {}", short(name.as_bytes(), 21)),
         None => String::new(),
     };
-    format!("client {}{node} at {} s", operation.client, precise_clock(operation.start.time))
+    format!("client {}{target} at {} s", operation.client, precise_clock(operation.start.time))
 }
 
 /// The edges of the bars, the middle of the first row, and the height of a row.

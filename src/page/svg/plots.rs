@@ -64,15 +64,17 @@ impl Sheet {
         if layout.curves.len() < 2 {
             return;
         }
-        let room = width(layout.curves.iter().map(|(name, _)| name)) + 78.0;
+        let entry_width = width(layout.curves.iter().map(|(name, _)| name)) + 78.0;
         let y = self.row(ROW);
         for (nth, ((name, _), (color, dashes))) in layout.curves.iter().zip(PENS).enumerate() {
-            let x = LEFT + room * nth as f64;
+            let x = LEFT + entry_width * nth as f64;
             self.stroke(&[(x, y), (x + 30.0, y)], color, 2.5, dashes);
             self.body.text((x + 37.0, y), "small", &clipped(name, 20));
         }
     }
 
+    /// Draws the bands, the axes and the curves. The layout gives each place as a fraction of its
+    /// axis.
     fn curves(&mut self, layout: &PlotLayout, x_label: &str) {
         let left = LEFT + width(layout.y_ticks.iter().map(|(_, label)| label)) + GAP;
         let right = RIGHT - GAP;
@@ -123,6 +125,7 @@ impl Sheet {
         self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);
     }
 
+    /// Writes `text`, wrapped at `columns` characters.
     fn paragraph(&mut self, class: &str, text: &str, columns: usize, line_height: f64) {
         let words: Vec<_> = text.split(' ').map(|word| clipped(word, columns)).collect();
         for line in fold(&words.join(" "), columns, 0) {

@@ -68,10 +68,10 @@ impl TimeAxis {
     fn new(history: &RecordedHistory) -> Option<TimeAxis> {
         // Faults alone are not worth a picture.
         requests(history).next()?;
-        let of_faults =
+        let fault_moments =
             history.faults.iter().flat_map(|fault| [Some(fault.from), fault.to]).flatten();
-        let moments = requests(history).flat_map(|it| [it.start, it.end]).chain(of_faults);
-        let times = moments.map(|moment| moment.time.0);
+        let request_moments = requests(history).flat_map(|request| [request.start, request.end]);
+        let times = request_moments.chain(fault_moments).map(|moment| moment.time.0);
         let first = times.clone().min()?;
         let last = times.max()?.max(first + 1);
 
@@ -84,14 +84,14 @@ impl TimeAxis {
             _ => format!("seconds after {} s", grouped(seconds_before)),
         };
 
-        let shown = |time: u64| (time - seconds_before * second) as f64 / second as f64;
+        let to_seconds = |time: u64| (time - seconds_before * second) as f64 / second as f64;
         // Lay the history out as one band of a plot, to get round numbers for the ticks.
-        let whole = [(shown(first), shown(last), String::new())];
-        let layout = PlotLayout::new(Scale::Linear, &[], &whole, 8);
-        let x = |place: f64| LEFT + place * (RIGHT - LEFT);
+        let band = [(to_seconds(first), to_seconds(last), String::new())];
+        let layout = PlotLayout::new(Scale::Linear, &[], &band, 8);
+        let x = |share: f64| LEFT + share * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
         let ticks =
-            layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
+            layout.x_ticks.iter().map(|(share, label)| (x(*share), label.clone())).collect();
         Some(TimeAxis { first, last, left: x(*left), right: x(*right), ticks, label })
     }
 
@@ -114,14 +114,15 @@ impl TimeAxis {
         };
         let mut spans: Vec<(f64, f64)> = faults.into_iter().map(edges).collect();
         spans.sort_by(|one, other| one.0.total_cmp(&other.0));
-        spans.dedup_by(|next, kept| {
-            let touches = next.0 <= kept.1;
-            if touches {
-                kept.1 = kept.1.max(next.1);
+
+        let mut merged: Vec<(f64, f64)> = Vec::new();
+        for (from, to) in spans {
+            match merged.last_mut() {
+                Some((_, end)) if from <= *end => *end = end.max(to),
+                _ => merged.push((from, to)),
             }
-            touches
-        });
-        spans
+        }
+        merged
     }
 }
 
@@ -156,18 +157,18 @@ struct Lane {
 
 /// Returns a lane for each node, and one for the requests that have none.
 fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
-    // Sort by length first, so that node10 follows node9.
+    // Sort by length first, so that node10 follows node9. The two shared lanes come last.
     let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
     for operation in requests(history) {
-        let key = match operation.node.as_deref() {
-            Some(node) if lanes.len() < MAX_LANES || lanes.contains_key(&(node.len(), node)) => {
-                (node.len(), node)
+        let (order, name) = match operation.node.as_deref() {
+            Some(name) if lanes.len() < MAX_LANES || lanes.contains_key(&(name.len(), name)) => {
+                (name.len(), name)
             }
             Some(_) => (usize::MAX - 1, "other nodes"),
             None => (usize::MAX, "no node"),
         };
-        let lane = lanes.entry(key).or_insert_with(|| Lane {
-            name: short(key.1.as_bytes(), 30),
+        let lane = lanes.entry((order, name)).or_insert_with(|| Lane {
+            name: short(name.as_bytes(), 30),
             done: [0; COLUMNS],
             failed: [0; COLUMNS],
             indeterminate: [0; COLUMNS],
@@ -200,14 +201,14 @@ impl Sheet {
     }
 
     fn proof(&mut self, violation: &Proof, axis: &TimeAxis) {
-        let places: Vec<f64> =
-            ProofDiagram::new(violation).rows.iter().map(|it| axis.x(it.start)).collect();
+        let starts: Vec<f64> =
+            ProofDiagram::new(violation).rows.iter().map(|row| axis.x(row.start)).collect();
         let key = short(&violation.key, 40);
         self.caption(
-            places.first().copied().unwrap_or(LEFT),
+            starts.first().copied().unwrap_or(LEFT),
             &format!("operations of the proof for key {key}"),
         );
-        for x in places {
+        for x in starts {
             self.body.dot((x, self.y + 6.0), 6.0, INK);
         }
         self.y += 16.0;
@@ -235,16 +236,15 @@ impl Sheet {
 
     /// Fills each non-empty column. `extent` maps its count to (top, bottom).
     fn columns(&mut self, counts: &[u64], color: &str, extent: impl Fn(u64) -> (f64, f64)) {
-        let column = |(index, count): (usize, &u64)| {
-            let left = LEFT + COLUMN_WIDTH * index as f64;
-            let (top, bottom) = extent(*count);
-            rectangle(left, left + COLUMN_WIDTH, top, bottom)
-        };
-        fill(
-            &mut self.body,
-            color,
-            counts.iter().enumerate().filter(|(_, count)| **count > 0).map(column),
-        );
+        let mut outlines = Vec::new();
+        for (index, &count) in counts.iter().enumerate() {
+            if count > 0 {
+                let left = LEFT + COLUMN_WIDTH * index as f64;
+                let (top, bottom) = extent(count);
+                outlines.push(rectangle(left, left + COLUMN_WIDTH, top, bottom));
+            }
+        }
+        fill(&mut self.body, color, outlines);
     }
 
     fn axis(&mut self, axis: &TimeAxis) {
@@ -293,6 +293,7 @@ fn rectangle(left: f64, right: f64, top: f64, bottom: f64) -> String {
     format!("M{left:.1} {top:.1}H{right:.1}V{bottom:.1}H{left:.1}z")
 }
 
+/// Fills the `outlines` as one path.
 fn fill(svg: &mut Svg, color: &str, outlines: impl IntoIterator<Item = String>) {
     let path: String = outlines.into_iter().collect();
     if !path.is_empty() {

@@ -29,7 +29,8 @@ fn estimate_file(path: &Path) -> io::Result<Demand> {
         return Ok(Demand::for_puts(1, 0));
     }
     let mut file = BufReader::new(File::open(path)?);
-    let (mut lines, mut bytes) = (0, 0);
+    let mut lines = 0;
+    let mut bytes = 0;
     while let length @ 1.. = file.skip_until(b'\n')? {
         lines += 1;
         bytes += length as u64;

@@ -28,10 +28,12 @@ pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
     };
     let nodes = plural(addresses.len(), "node");
     let first = format!("Using {} with {nodes} ({}). {place}", cluster.title(), levels(cluster));
-    let line = |(name, address): (String, String)| {
-        if name == address { name } else { format!("{name} {address}") }
-    };
-    vec![first, addresses.into_iter().map(line).collect::<Vec<_>>().join(", ")]
+
+    let mut entries = Vec::new();
+    for (name, address) in addresses {
+        entries.push(if name == address { name } else { format!("{name} {address}") });
+    }
+    vec![first, entries.join(", ")]
 }
 
 fn levels(cluster: &mut EngineCluster) -> String {
@@ -45,6 +47,7 @@ pub fn removed_keys(count: u64, prefix: &str) -> String {
     format!("Removed {} with the prefix '{prefix}'.", counted(count, "key"))
 }
 
+/// Returns the table of a benchmark, which has one report for each of the `workloads`.
 pub fn benchmark(
     cluster: &mut EngineCluster,
     clients: usize,
@@ -55,25 +58,21 @@ pub fn benchmark(
     for (workload, report) in workloads.iter().zip(reports) {
         for metrics in &report.operations {
             let OperationMetrics { kind, ok, failed, indeterminate, p50, p99, .. } = *metrics;
-            let name = kind.name();
-            let time = |field, heading, time: Duration| {
-                Figure::new(field, heading, time.as_micros(), timespan(time))
-            };
-            if ok + failed + indeterminate > 0 {
-                rows.push(vec![
-                    Figure::words("workload", "workload", workload),
-                    Figure::words("operation", "op", name),
-                    Figure::count(
-                        "per_second",
-                        "ops/s",
-                        ok.saturating_mul(Duration::SECOND.as_micros())
-                            / report.took.as_micros().max(1),
-                    ),
-                    time("p50_us", "p50", p50),
-                    time("p99_us", "p99", p99),
-                    Figure::count("errors", "errors", failed + indeterminate),
-                ]);
+            let errors = failed + indeterminate;
+            if ok + errors == 0 {
+                continue;
             }
+
+            let micros = report.took.as_micros().max(1);
+            let per_second = ok.saturating_mul(Duration::SECOND.as_micros()) / micros;
+            rows.push(vec![
+                Figure::words("workload", "workload", workload),
+                Figure::words("operation", "op", kind.name()),
+                Figure::count("per_second", "ops/s", per_second),
+                Figure::new("p50_us", "p50", p50.as_micros(), timespan(p50)),
+                Figure::new("p99_us", "p99", p99.as_micros(), timespan(p99)),
+                Figure::count("errors", "errors", errors),
+            ]);
         }
     }
 
@@ -111,63 +110,77 @@ pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &Frequen
     errors.max_by_key(|(_, frequent)| frequent.count)
 }
 
-/// Returns the final table of a multi-engine script: each engine's name, version and verdict.
+/// The result of a multi-engine script on one engine.
+pub struct EngineRun {
+    pub engine: &'static str,
+    pub version: String,
+    pub verdict: Verdict,
+}
+
+/// Returns the final table of a multi-engine script.
 ///
 /// `left_out` has the engines that could not be started, each with the reason.
-pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)]) -> Response {
-    let row = |(engine, version, verdict): &(&str, String, Verdict)| {
-        let is_linearizable = verdict.is_linearizable();
-        let word = match is_linearizable {
-            Some(true) => "yes",
-            Some(false) => "no",
-            None => "undecided",
-        };
-        vec![
-            Figure::words("engine", "engine", engine),
-            Figure::words("version", "version", version),
-            Figure::count("acknowledged_writes", "writes\ndone", verdict.done_writes),
-            Figure::count(
-                "indeterminate_writes",
-                "writes\nindeterminate",
-                verdict.indeterminate_writes,
-            ),
-            Figure::count("lost_writes", "writes\nlost", verdict.anomalies.lost_writes),
-            Figure::count(
-                "unchecked_writes",
-                "writes\nunchecked",
-                verdict.anomalies.unchecked_writes,
-            ),
-            Figure::count("stale_reads", "stale\nreads", verdict.anomalies.stale_reads),
-            Figure::new("linearizable", "linearizable", is_linearizable, word),
-        ]
+pub fn comparison(runs: &[EngineRun], left_out: &[(&str, String)]) -> Response {
+    let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
+    let rows = runs.iter().map(comparison_row).collect();
+    let mut findings = with_table(headline, rows, comparison_remarks(runs, left_out));
+
+    findings.fields.push(("left_out", left_out.iter().map(|(engine, _)| *engine).collect()));
+    let are_all_linearizable = runs.iter().all(|run| run.verdict.is_linearizable() == Some(true));
+    findings.has_failed = !left_out.is_empty() || !are_all_linearizable;
+    Response::Findings(Box::new(findings))
+}
+
+fn comparison_row(run: &EngineRun) -> Vec<Figure> {
+    let Verdict { done_writes, indeterminate_writes, anomalies, .. } = &run.verdict;
+    let is_linearizable = run.verdict.is_linearizable();
+    let word = match is_linearizable {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "undecided",
     };
-    let mut remarks = vec![
+    vec![
+        Figure::words("engine", "engine", run.engine),
+        Figure::words("version", "version", &run.version),
+        Figure::count("acknowledged_writes", "writes\ndone", *done_writes),
+        Figure::count("indeterminate_writes", "writes\nindeterminate", *indeterminate_writes),
+        Figure::count("lost_writes", "writes\nlost", anomalies.lost_writes),
+        Figure::count("unchecked_writes", "writes\nunchecked", anomalies.unchecked_writes),
+        Figure::count("stale_reads", "stale\nreads", anomalies.stale_reads),
+        Figure::new("linearizable", "linearizable", is_linearizable, word),
+    ]
+}
+
+fn comparison_remarks(runs: &[EngineRun], left_out: &[(&str, String)]) -> Vec<String> {
+    let mut remarks = Vec::new();
+    let mut outages = Vec::new();
+    for EngineRun { engine, verdict, .. } in runs {
+        if let Some(outage) = &verdict.write_outage {
+            outages.push(format!("{engine} {}", timespan(outage.length)));
+        }
+    }
+    if !outages.is_empty() {
+        remarks.push(format!("Longest write outage: {}.", outages.join(", ")));
+    }
+
+    // The remaining remarks say what the table does not prove.
+    remarks.push(
         "Each row is one run on one machine. A run can show a loss, but cannot prove that there \
          is none."
             .to_owned(),
-    ];
-    for (engine, _, verdict) in
-        runs.iter().filter(|(.., verdict)| verdict.anomalies.unread_keys > 0)
-    {
-        let keys = counted(verdict.anomalies.unread_keys, "key");
-        remarks.push(format!(
-            "On {engine}, {keys} could not be read at the end, so more writes may be lost."
-        ));
+    );
+    for EngineRun { engine, verdict, .. } in runs {
+        if verdict.anomalies.unread_keys > 0 {
+            let keys = counted(verdict.anomalies.unread_keys, "key");
+            remarks.push(format!(
+                "On {engine}, {keys} could not be read at the end, so more writes may be lost."
+            ));
+        }
     }
-    let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
-    let outage = |(engine, _, verdict): &(&str, String, Verdict)| {
-        Some(format!("{engine} {}", timespan(verdict.write_outage.as_ref()?.length)))
-    };
-    let outages: Vec<_> = runs.iter().filter_map(outage).collect();
-    if !outages.is_empty() {
-        remarks.insert(0, format!("Longest write outage: {}.", outages.join(", ")));
+    for (engine, why) in left_out {
+        remarks.push(format!("{engine} is left out: {why}"));
     }
-    remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
-    let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
-    let findings = with_table(headline, runs.iter().map(row).collect(), remarks);
-    let has_failed = !left_out.is_empty()
-        || runs.iter().any(|(.., verdict)| verdict.is_linearizable() != Some(true));
-    Response::Findings(Box::new(Findings { fields, has_failed, ..findings }))
+    remarks
 }
 
 fn with_table(headline: String, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {

@@ -77,12 +77,14 @@ impl AllowedCommand {
         for (index, part) in text.split('`').enumerate() {
             // Every second part is between backticks, and is one command with its arguments.
             let is_quoted = index % 2 == 1;
-            for form in part.split(|letter| !is_quoted && matches!(letter, ' ' | ',')) {
-                let mut words = form.split_whitespace();
+            let commands = if is_quoted { vec![part] } else { part.split([' ', ',']).collect() };
+
+            for command in commands {
+                let mut words = command.split_whitespace();
                 let Some(name) = words.next() else { continue };
-                let name = grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name;
-                allowed
-                    .push(AllowedCommand { name, arguments: words.map(str::to_owned).collect() });
+                let spec = grammar::find(name).ok_or(format!("there is no command '{name}'"))?;
+                let arguments = words.map(str::to_owned).collect();
+                allowed.push(AllowedCommand { name: spec.name, arguments });
             }
         }
         Ok(allowed)
@@ -95,11 +97,17 @@ impl AllowedCommand {
         if self.arguments.is_empty() {
             return true;
         }
+        if self.arguments.len() != arguments.len() {
+            return false;
+        }
 
-        let is_placeholder = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
+        let is_wildcard = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
         let mut pairs = self.arguments.iter().zip(arguments);
-        self.arguments.len() == arguments.len()
-            && pairs.all(|(wanted, given)| wanted == given || is_placeholder(wanted))
+        pairs.all(|(expected, actual)| expected == actual || is_wildcard(expected))
+    }
+
+    fn has_arguments(&self) -> bool {
+        !self.arguments.is_empty()
     }
 
     /// Returns the name and the arguments.
@@ -124,20 +132,29 @@ impl Exercise {
 
     /// Returns the allowed commands, separated by commas.
     pub(crate) fn allowed_commands(&self) -> String {
-        // Omit specific forms if the bare name is allowed. They are only suggestions.
-        let needed =
-            self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
-        needed.map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
+        let mut texts = Vec::new();
+        for command in &self.allowed {
+            // If the bare name is allowed too, a form with arguments is only a suggestion.
+            let is_suggestion = command.has_arguments() && self.allows(command.name, &[]);
+            if !is_suggestion {
+                texts.push(command.text());
+            }
+        }
+        texts.join(", ")
     }
 
     /// Returns the commands to suggest with the task: the spelled-out forms of each allowed
     /// command, or its name if it has none.
     pub fn suggested_commands(&self) -> Vec<String> {
-        let is_spelled_out =
-            |name| self.allowed.iter().any(|it| it.name == name && !it.arguments.is_empty());
-        let suggested =
-            self.allowed.iter().filter(|it| !it.arguments.is_empty() || !is_spelled_out(it.name));
-        suggested.map(AllowedCommand::text).collect()
+        let mut texts = Vec::new();
+        for command in &self.allowed {
+            let is_spelled_out =
+                self.allowed.iter().any(|form| form.name == command.name && form.has_arguments());
+            if command.has_arguments() || !is_spelled_out {
+                texts.push(command.text());
+            }
+        }
+        texts
     }
 }
 
@@ -209,68 +226,30 @@ impl Chapter {
         self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
     }
 
-    /// Adds a marked comment. If the line before `has_same_mark`, the text continues that line.
-    fn add(&mut self, mark: &str, text: &str, has_same_mark: bool) -> Result<(), String> {
-        use ChapterStep as Step;
-        let append = |to: &mut String| *to = format!("{to} {text}").trim().to_owned();
-        let text = text.to_owned();
-
-        match (mark, self.steps.last_mut()) {
-            // A text continues.
-            ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => {
-                append(begun)
-            }
-            ("# question:", Some(Step::Question(question))) if has_same_mark => {
-                append(&mut question.text)
-            }
-            ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => {
-                append(&mut exercise.text)
-            }
-
-            ("# with:", _) if self.continues => {
-                return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
-            }
-            ("# with:", _) => self.header = script_header::read(&text, &self.access)?,
-
-            // A step begins.
-            ("#:", _) => self.steps.push(Step::Say(text)),
-            ("#=", _) => self.steps.push(Step::Conclude(text)),
-            ("# question:", _) => {
-                self.steps.push(Step::Question(QuizQuestion {
-                    text,
-                    correct: NOT_GIVEN,
-                    ..QuizQuestion::default()
-                }));
-            }
-            ("# exercise:", _) => {
-                self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() }))
-            }
-
-            // The last question or exercise gets one of its parts.
-            ("# wrong:", Some(Step::Question(question))) => question.choices.push(text),
-            ("# right:", Some(Step::Question(question))) if question.correct == NOT_GIVEN => {
-                question.correct = question.choices.len();
-                question.choices.push(text);
-            }
-            ("# right:", Some(Step::Question(_))) => {
-                return Err("a question can have only one right answer".to_owned());
-            }
-            ("# why:", Some(Step::Question(question))) => append(&mut question.why),
-            ("# goal:", Some(Step::Exercise(exercise))) => {
-                exercise.goals.push(ExerciseGoal::parse(&text)?)
-            }
-            ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
-            ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text),
-            ("# allowed:", Some(Step::Exercise(exercise))) => {
-                exercise.allowed.extend(AllowedCommand::parse_all(&text)?);
-            }
-
-            ("# wrong:" | "# right:" | "# why:", _) => {
-                return Err(format!("`{mark}` must follow `# question:`"));
-            }
-            _ => return Err(format!("`{mark}` must follow `# exercise:`")),
+    /// Appends `text` to the last paragraph, question or exercise.
+    fn continue_last_step(&mut self, text: &str) {
+        match self.steps.last_mut() {
+            Some(ChapterStep::Say(start) | ChapterStep::Conclude(start)) => append(start, text),
+            Some(ChapterStep::Question(question)) => append(&mut question.text, text),
+            Some(ChapterStep::Exercise(exercise)) => append(&mut exercise.text, text),
+            Some(ChapterStep::Type(..)) | None => {}
         }
-        Ok(())
+    }
+
+    /// Returns the question that a comment with `mark` belongs to. It must be the last step.
+    fn question_for(&mut self, mark: &str) -> Result<&mut QuizQuestion, String> {
+        match self.steps.last_mut() {
+            Some(ChapterStep::Question(question)) => Ok(question),
+            _ => Err(format!("`{mark}` must follow `# question:`")),
+        }
+    }
+
+    /// Returns the exercise that a comment with `mark` belongs to. It must be the last step.
+    fn exercise_for(&mut self, mark: &str) -> Result<&mut Exercise, String> {
+        match self.steps.last_mut() {
+            Some(ChapterStep::Exercise(exercise)) => Ok(exercise),
+            _ => Err(format!("`{mark}` must follow `# exercise:`")),
+        }
     }
 }
 
@@ -296,13 +275,9 @@ pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
 
 /// Returns true if a script has a question, an exercise or several chapters.
 pub(crate) fn is_lesson(script: &str) -> bool {
-    let count = |mark| {
-        script
-            .lines()
-            .filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark))
-            .count()
-    };
-    count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
+    let lines = script.lines().map(|line| line.trim_start_matches([BYTE_ORDER_MARK, ' ', '\t']));
+    let count = |mark| lines.clone().filter(|line| line.starts_with(mark)).count();
+    count("# question:") > 0 || count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
 /// Returns true if a command line is marked to hide its responses.
@@ -313,11 +288,14 @@ pub(crate) fn hides_answers(line: &str) -> bool {
 /// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let
 /// wrong solutions pass.
 fn misspelt_mark(comment: &str) -> Option<&'static str> {
-    let word = comment.strip_prefix('#')?.split_once(':')?.0.trim().to_lowercase();
-    // The marks `#:` and `#=` have no name that could be misspelt.
-    let is_near =
-        |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
-    MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
+    let (word, _) = comment.strip_prefix('#')?.split_once(':')?;
+    let word = word.trim().to_lowercase();
+
+    MARKS.into_iter().find(|mark| {
+        let name = mark.trim_matches(['#', ' ', ':']);
+        // The marks `#:` and `#=` have no name that could be misspelt.
+        name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3
+    })
 }
 
 /// Parses a script into chapters. `name` is the default title.
@@ -325,56 +303,19 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str, group: &str| Chapter {
-        title: title.to_owned(),
-        group: group.to_owned(),
-        access: access.clone(),
-        ..Chapter::default()
+    let mut parser = Parser {
+        chapters: Vec::new(),
+        chapter: Chapter { title: name.to_owned(), access: access.clone(), ..Chapter::default() },
+        group: String::new(),
+        last_mark: None,
+        is_lesson: is_lesson(script),
     };
-    let mut chapters = Vec::new();
-    let mut group = "";
-    let mut chapter = new(name, group);
-    let mut last_mark = None;
-    let is_lesson = is_lesson(script);
-
-    // Some editors put a byte order mark at the beginning of a file.
-    for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {
-        let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
-        let located = |problem| format!("line {number}: {problem}");
-        match marked {
-            Some(("# group:", name)) => group = name,
-            Some(("# chapter:", title)) if chapter.steps.is_empty() => {
-                // Retitle an empty chapter, such as the implicit first one.
-                chapter.title = title.to_owned();
-                chapter.group = group.to_owned();
-                chapter.continues = false;
-            }
-            Some(("# chapter:", title)) => {
-                chapters.push(std::mem::replace(&mut chapter, new(title, group)))
-            }
-            Some(("# continue:", _)) if chapter.steps.is_empty() => {
-                return Err(located("`# continue:` must follow a chapter".to_owned()));
-            }
-            Some(("# continue:", title)) => {
-                chapters.push(std::mem::replace(
-                    &mut chapter,
-                    Chapter { continues: true, ..new(title, group) },
-                ));
-            }
-            Some((mark, text)) => {
-                chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?
-            }
-            None if is_lesson && let Some(mark) = misspelt_mark(line) => {
-                return Err(located(format!(
-                    "this comment looks like `{mark}`, but is spelled differently"
-                )));
-            }
-            None if line.is_empty() || line.starts_with('#') => {}
-            None => chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line))),
-        }
-        last_mark = marked.map(|(mark, _)| mark);
+    let lines = script.trim_start_matches(BYTE_ORDER_MARK).lines();
+    for (number, line) in (1..).zip(lines) {
+        parser.read_line(line.trim()).map_err(|problem| format!("line {number}: {problem}"))?;
     }
 
+    let Parser { mut chapters, chapter, .. } = parser;
     if chapters.is_empty() && chapter.steps.is_empty() && chapter.title == name {
         return Err("it contains no commands".to_owned());
     }
@@ -385,17 +326,131 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
     Ok(chapters)
 }
 
+/// Builds chapters from the lines of a script.
+struct Parser {
+    /// The finished chapters.
+    chapters: Vec<Chapter>,
+    /// The chapter that is being read. The first one begins without a `# chapter:`.
+    chapter: Chapter,
+    /// The text of the last `# group:`, which applies to the chapters after it.
+    group: String,
+    /// The mark of the previous line, if it had one.
+    last_mark: Option<&'static str>,
+    /// True if a misspelt mark is an error rather than a comment.
+    is_lesson: bool,
+}
+
+impl Parser {
+    /// Reads a marked comment, a command line, or a line to ignore.
+    fn read_line(&mut self, line: &str) -> Result<(), String> {
+        if let Some(mark) = MARKS.into_iter().find(|mark| line.starts_with(mark)) {
+            self.read_comment(mark, line[mark.len()..].trim())?;
+            self.last_mark = Some(mark);
+            return Ok(());
+        }
+        self.last_mark = None;
+
+        if self.is_lesson
+            && let Some(mark) = misspelt_mark(line)
+        {
+            return Err(format!("this comment looks like `{mark}`, but is spelled differently"));
+        }
+        if !line.is_empty() && !line.starts_with('#') {
+            self.chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line)));
+        }
+        Ok(())
+    }
+
+    /// Reads a comment that consists of `mark` and `text`.
+    fn read_comment(&mut self, mark: &str, text: &str) -> Result<(), String> {
+        let chapter = &mut self.chapter;
+        match mark {
+            // The marks that begin and configure a chapter.
+            "# group:" => self.group = text.to_owned(),
+            "# chapter:" => self.begin_chapter(text),
+            "# continue:" => {
+                if chapter.steps.is_empty() {
+                    return Err("`# continue:` must follow a chapter".to_owned());
+                }
+                self.begin_chapter(text);
+                self.chapter.continues = true;
+            }
+            "# with:" if chapter.continues => {
+                return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
+            }
+            "# with:" => chapter.header = script_header::read(text, &chapter.access)?,
+
+            // The marks that begin a step. Adjacent lines with the same mark form one text.
+            "#:" | "#=" | "# question:" | "# exercise:" if self.last_mark == Some(mark) => {
+                chapter.continue_last_step(text);
+            }
+            "#:" => chapter.steps.push(ChapterStep::Say(text.to_owned())),
+            "#=" => chapter.steps.push(ChapterStep::Conclude(text.to_owned())),
+            "# question:" => chapter.steps.push(ChapterStep::Question(QuizQuestion {
+                text: text.to_owned(),
+                correct: NOT_GIVEN,
+                ..QuizQuestion::default()
+            })),
+            "# exercise:" => chapter.steps.push(ChapterStep::Exercise(Exercise {
+                text: text.to_owned(),
+                ..Exercise::default()
+            })),
+
+            // The parts of a question.
+            "# wrong:" => chapter.question_for(mark)?.choices.push(text.to_owned()),
+            "# right:" => {
+                let question = chapter.question_for(mark)?;
+                if question.correct != NOT_GIVEN {
+                    return Err("a question can have only one right answer".to_owned());
+                }
+                question.correct = question.choices.len();
+                question.choices.push(text.to_owned());
+            }
+            "# why:" => append(&mut chapter.question_for(mark)?.why, text),
+
+            // The parts of an exercise.
+            "# goal:" => chapter.exercise_for(mark)?.goals.push(ExerciseGoal::parse(text)?),
+            "# hint:" => append(&mut chapter.exercise_for(mark)?.hint, text),
+            "# solution:" => chapter.exercise_for(mark)?.solution.push(text.to_owned()),
+            "# allowed:" => {
+                chapter.exercise_for(mark)?.allowed.extend(AllowedCommand::parse_all(text)?);
+            }
+
+            _ => unreachable!("every entry of `MARKS` has an arm"),
+        }
+        Ok(())
+    }
+
+    /// Begins a chapter on a new cluster. A chapter without steps is reused, and keeps its
+    /// `# with:`.
+    fn begin_chapter(&mut self, title: &str) {
+        if !self.chapter.steps.is_empty() {
+            let next = Chapter { access: self.chapter.access.clone(), ..Chapter::default() };
+            self.chapters.push(std::mem::replace(&mut self.chapter, next));
+        }
+        self.chapter.title = title.to_owned();
+        self.chapter.group = self.group.clone();
+        self.chapter.continues = false;
+    }
+}
+
+/// Appends another line to a text, separated by a space.
+fn append(text: &mut String, line: &str) {
+    *text = format!("{text} {line}").trim().to_owned();
+}
+
 /// Checks that each question has its choices, and each exercise a goal.
 fn validate(chapters: &[Chapter]) -> Result<(), String> {
     for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
         match step {
-            // Each choice needs a letter of its own.
-            ChapterStep::Question(QuizQuestion { text, choices, correct, .. })
-                if *correct == NOT_GIVEN || !(2..=26).contains(&choices.len()) =>
-            {
-                return Err(format!(
-                    "the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"
-                ));
+            ChapterStep::Question(QuizQuestion { text, choices, correct, .. }) => {
+                // Each choice needs a letter of its own.
+                let has_valid_count = (2..=26).contains(&choices.len());
+                if *correct == NOT_GIVEN || !has_valid_count {
+                    return Err(format!(
+                        "the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"
+                    ));
+                }
             }
             ChapterStep::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
                 return Err(format!("the exercise '{text}' needs a `# goal:`"));
@@ -406,6 +461,8 @@ fn validate(chapters: &[Chapter]) -> Result<(), String> {
     Ok(())
 }
 
+/// Some editors put this character at the beginning of a file.
+const BYTE_ORDER_MARK: char = '\u{feff}';
 #[rustfmt::skip]
 const MARKS: [&str; 15] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",

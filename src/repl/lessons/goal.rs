@@ -1,4 +1,8 @@
 //! The goals of an exercise: conditions on the cluster, such as `stale_reads >= 1`.
+//!
+//! A goal compares a [`Measure`] with a target value. Both are kept as text, as the checklist shows
+//! them, and are compared as numbers if the measure is numeric. Counters start at the [`Baseline`],
+//! which is captured when the exercise begins.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -16,8 +20,9 @@ pub struct ExerciseGoal {
     /// The goal as a checklist item, such as "node2 is down".
     text: String,
     measure: Measure,
+    /// The comparison: true for the orderings of value and target that meet the goal.
     accepts: fn(Ordering) -> bool,
-    wanted: String,
+    target: String,
 }
 
 /// An item of an exercise's checklist.
@@ -29,27 +34,33 @@ pub struct GoalStatus {
     pub is_met: bool,
 }
 
+/// A property of the cluster. A node is given by its name.
 #[derive(Clone, Debug)]
 enum Measure {
     /// The growth of the counter at this index of [`COUNTERS`].
     Counter(usize),
+    /// A count that does not depend on the baseline.
     Gauge(fn(&Cluster) -> usize),
     /// The virtual time since the exercise began.
     Seconds,
+    /// The percentage of the baseline's copies that have moved.
     Moved,
+    /// The largest share of the ring that one node is the primary of.
     LargestShare,
+    /// The successful requests per second of the last client run since the baseline.
     Goodput,
     /// The number of running nodes that believe this node dead.
     DeclaredDead(String),
     /// Whether a node is up or down.
     State(String),
+    /// The name of the leader.
     Leader,
     /// The primary of a key.
     Primary(String),
-    /// The value of a key (first) on a node (second).
-    Value(String, String),
-    /// Whether a key (first) is in the cache of a node (second).
-    Cached(String, String),
+    /// The value of a key on a node.
+    Value { key: String, name: String },
+    /// Whether a key is in the cache of a node.
+    Cached { key: String, name: String },
     /// The policy for syncing logs.
     Sync,
 }
@@ -119,12 +130,13 @@ impl ExerciseGoal {
     /// Parses `MEASURE COMPARISON VALUE`, optionally followed by the goal's text in double quotes.
     /// Returns an error message if the goal is invalid.
     pub(super) fn parse(line: &str) -> Result<ExerciseGoal, String> {
-        let (condition, own_text) = match line.split_once(" \"") {
+        let (condition, custom_text) = match line.split_once(" \"") {
             Some((condition, rest)) => (condition, Some(rest.strip_suffix('"').ok_or(FORM)?)),
             None => (line, None),
         };
+
         let words: Vec<&str> = condition.split_whitespace().collect();
-        let [measure @ .., comparison, wanted] = words.as_slice() else {
+        let [measure @ .., comparison, target] = words.as_slice() else {
             return Err(FORM.to_owned());
         };
         let (accepts, bound): (fn(Ordering) -> bool, _) = match *comparison {
@@ -138,17 +150,17 @@ impl ExerciseGoal {
         };
 
         let (measure, text) = match Measure::parse_number(measure) {
-            Some(_) if number(wanted).is_none() => {
-                return Err(format!("'{wanted}' is not a number"));
+            Some(_) if number(target).is_none() => {
+                return Err(format!("'{target}' is not a number"));
             }
-            Some((measure, subject)) => (measure, format!("{subject}: {bound} {wanted}")),
-            None => Measure::parse_word(measure, comparison, wanted)?,
+            Some((measure, subject)) => (measure, format!("{subject}: {bound} {target}")),
+            None => Measure::parse_word(measure, comparison, target)?,
         };
-        let text = match own_text {
-            Some(own_text) => own_text.to_owned(),
+        let text = match custom_text {
+            Some(custom_text) => custom_text.to_owned(),
             None => text,
         };
-        Ok(ExerciseGoal { text, measure, accepts, wanted: (*wanted).to_owned() })
+        Ok(ExerciseGoal { text, measure, accepts, target: (*target).to_owned() })
     }
 
     /// Checks the goal against the cluster.
@@ -166,27 +178,34 @@ impl ExerciseGoal {
 
     fn is_met_by(&self, value: &str) -> bool {
         if !self.measure.is_number() {
-            return (self.accepts)(value.cmp(self.wanted.as_str()));
+            return (self.accepts)(value.cmp(self.target.as_str()));
         }
-        let (Some(value), Some(wanted)) = (number(value), number(&self.wanted)) else {
+        let (Some(value), Some(target)) = (number(value), number(&self.target)) else {
             return false;
         };
-        value.partial_cmp(&wanted).is_some_and(self.accepts)
+        value.partial_cmp(&target).is_some_and(self.accepts)
     }
 
     /// Explains why the goal is not met, if that adds information.
     fn detail(&self, cluster: &Cluster, value: Option<&str>) -> Option<String> {
-        match (&self.measure, value) {
-            // The empty box already says this much.
-            (Measure::Cached(..) | Measure::State(_), Some(_)) | (_, Some("0")) => None,
-            (_, Some(value)) => Some(format!("now {value}")),
-            (Measure::Value(_, node) | Measure::Cached(_, node), None)
-                if is_down(cluster, node) =>
-            {
-                Some(format!("{node} is down"))
+        if let Some(value) = value {
+            // The empty box already says that a count is 0, or that a yes-or-no goal is not met.
+            let is_yes_or_no = matches!(self.measure, Measure::Cached { .. } | Measure::State(_));
+            if is_yes_or_no || value == "0" {
+                return None;
             }
-            (Measure::Leader, None) => Some("no leader now".to_owned()),
-            (_, None) => None,
+            return Some(format!("now {value}"));
+        }
+
+        // Explain why the measure has no value.
+        match &self.measure {
+            Measure::Value { name, .. } | Measure::Cached { name, .. }
+                if is_down(cluster, name) =>
+            {
+                Some(format!("{name} is down"))
+            }
+            Measure::Leader => Some("no leader now".to_owned()),
+            _ => None,
         }
     }
 }
@@ -195,8 +214,9 @@ impl Measure {
     /// Parses a measure whose value is a number. Also returns the name of the quantity.
     fn parse_number(words: &[&str]) -> Option<(Measure, String)> {
         let (measure, subject) = match *words {
-            [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
-                (Measure::Counter(at), COUNTERS[at].1)
+            [word] if let Some(index) = COUNTERS.iter().position(|(name, ..)| *name == word) => {
+                let (_, subject, _) = COUNTERS[index];
+                (Measure::Counter(index), subject)
             }
             ["nodes"] => (Measure::Gauge(|cluster| cluster.inspect().ring().owners.len()), "nodes"),
             ["nodes_down"] => (
@@ -217,9 +237,9 @@ impl Measure {
             ["moved"] => (Measure::Moved, "copies moved"),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring"),
             ["goodput"] => (Measure::Goodput, "successful requests per second"),
-            ["declared", node, "dead"] => {
-                let subject = format!("nodes that believe {node} dead");
-                return Some((Measure::DeclaredDead(node.to_owned()), subject));
+            ["declared", name, "dead"] => {
+                let subject = format!("nodes that believe {name} dead");
+                return Some((Measure::DeclaredDead(name.to_owned()), subject));
             }
             _ => return None,
         };
@@ -230,33 +250,33 @@ impl Measure {
     fn parse_word(
         words: &[&str],
         comparison: &str,
-        wanted: &str,
+        target: &str,
     ) -> Result<(Measure, String), String> {
-        let is = if comparison == "=" { "is" } else { "is not" };
+        let verb = if comparison == "=" { "is" } else { "is not" };
         let parsed = match *words {
-            ["sync"] => (Measure::Sync, format!("the sync policy {is} {wanted}")),
-            ["leader"] => (Measure::Leader, format!("the leader {is} {wanted}")),
+            ["sync"] => (Measure::Sync, format!("the sync policy {verb} {target}")),
+            ["leader"] => (Measure::Leader, format!("the leader {verb} {target}")),
             ["primary", "of", key] => {
-                (Measure::Primary(key.to_owned()), format!("{wanted} {is} the primary of {key}"))
+                (Measure::Primary(key.to_owned()), format!("{target} {verb} the primary of {key}"))
             }
-            ["value", "of", key, "on", node] => (
-                Measure::Value(key.to_owned(), node.to_owned()),
-                format!("{key} {is} {wanted} on {node}"),
+            ["value", "of", key, "on", name] => (
+                Measure::Value { key: key.to_owned(), name: name.to_owned() },
+                format!("{key} {verb} {target} on {name}"),
             ),
-            ["state", "of", node] => {
-                if !matches!(wanted, "up" | "down") {
+            ["state", "of", name] => {
+                if !matches!(target, "up" | "down") {
                     return Err("the state of a node is `up` or `down`".to_owned());
                 }
-                (Measure::State(node.to_owned()), format!("{node} {is} {wanted}"))
+                (Measure::State(name.to_owned()), format!("{name} {verb} {target}"))
             }
-            ["cached", key, "on", node] => {
-                let is = match (comparison, wanted) {
+            ["cached", key, "on", name] => {
+                let verb = match (comparison, target) {
                     ("=", "yes") => "is",
                     ("=", "no") => "is not",
                     _ => return Err("a goal on a cache ends with `= yes` or `= no`".to_owned()),
                 };
-                let text = format!("{key} {is} in the cache of {node}");
-                (Measure::Cached(key.to_owned(), node.to_owned()), text)
+                let text = format!("{key} {verb} in the cache of {name}");
+                (Measure::Cached { key: key.to_owned(), name: name.to_owned() }, text)
             }
             _ => return Err(format!("there is no measure '{}'", words.join(" "))),
         };
@@ -273,25 +293,25 @@ impl Measure {
                 | Measure::State(_)
                 | Measure::Leader
                 | Measure::Primary(_)
-                | Measure::Value(..)
-                | Measure::Cached(..)
+                | Measure::Value { .. }
+                | Measure::Cached { .. }
         )
     }
 
     /// Returns the present value. There is none without a leader, or on a node that is not running.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
-            Measure::Counter(at) => {
-                let (.., count) = COUNTERS[*at];
-                count(cluster).saturating_sub(baseline.counters[*at]).to_string()
+            Measure::Counter(index) => {
+                let (.., count) = COUNTERS[*index];
+                count(cluster).saturating_sub(baseline.counters[*index]).to_string()
             }
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
             Measure::Seconds => {
                 format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6)
             }
             Measure::Sync => cluster.config().sync.name().to_owned(),
-            Measure::Cached(key, node) => {
-                let values = cluster.inspect().cache_report(node, usize::MAX).ok()?.newest;
+            Measure::Cached { key, name } => {
+                let values = cluster.inspect().cache_report(name, usize::MAX).ok()?.newest;
                 let is_cached = values.iter().any(|cached| cached.key.bytes() == key.as_bytes());
                 String::from(if is_cached { "yes" } else { "no" })
             }
@@ -304,18 +324,18 @@ impl Measure {
             Measure::Goodput => {
                 format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?)
             }
-            Measure::DeclaredDead(node) => declared_dead(cluster, node).to_string(),
-            Measure::State(node) => {
-                if !cluster.world_view().ring_labels().contains(&node.as_str()) {
+            Measure::DeclaredDead(name) => declared_dead(cluster, name).to_string(),
+            Measure::State(name) => {
+                if !cluster.world_view().ring_labels().contains(&name.as_str()) {
                     return None;
                 }
-                String::from(if is_down(cluster, node) { "down" } else { "up" })
+                String::from(if is_down(cluster, name) { "down" } else { "up" })
             }
             Measure::Leader => cluster.inspect().leader().leader?,
             Measure::Primary(key) => {
                 cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?
             }
-            Measure::Value(key, node) => match cluster.peek(node, key.as_bytes())? {
+            Measure::Value { key, name } => match cluster.peek(name, key.as_bytes())? {
                 Some(value) => escape::abbreviated(&value),
                 None => "(nil)".to_owned(),
             },
@@ -323,32 +343,30 @@ impl Measure {
     }
 }
 
+/// Parses a finite number, with or without a percent sign.
 fn number(text: &str) -> Option<f64> {
-    text.strip_suffix('%').unwrap_or(text).parse().ok().filter(|number: &f64| number.is_finite())
+    let number: f64 = text.strip_suffix('%').unwrap_or(text).parse().ok()?;
+    if number.is_finite() { Some(number) } else { None }
 }
 
-fn is_down(cluster: &Cluster, node: &str) -> bool {
-    cluster.world_view().hosts.down_nodes().iter().any(|down| down == node)
+fn is_down(cluster: &Cluster, name: &str) -> bool {
+    cluster.world_view().hosts.down_nodes().iter().any(|down| down == name)
 }
 
-/// Counts the running nodes whose own view has `node` as dead.
-fn declared_dead(cluster: &Cluster, node: &str) -> usize {
+/// Counts the running nodes whose own view has the node `name` as dead.
+fn declared_dead(cluster: &Cluster, name: &str) -> usize {
     let world = cluster.world_view();
     let views = world.hosts.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
     views
-        .filter(|view| view.state == MemberState::Down && world.hosts.label(view.node) == node)
+        .filter(|view| view.state == MemberState::Down && world.hosts.label(view.node) == name)
         .count()
 }
 
+/// Counts the successful operations of the given kinds.
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
-    cluster
-        .inspect()
-        .metrics()
-        .operations
-        .iter()
-        .filter(|it| kinds.contains(&it.kind))
-        .map(|it| it.ok)
-        .sum()
+    let operations = cluster.inspect().metrics().operations;
+    let selected = operations.iter().filter(|metrics| kinds.contains(&metrics.kind));
+    selected.map(|metrics| metrics.ok).sum()
 }
 
 /// Counts the commits in flight whose coordinator has died after a replica stored one of their
@@ -371,8 +389,8 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
     let keys = cluster.world_view().stored_keys().keys;
     for key in keys.iter() {
         let Ok(placement) = cluster.locate(key.bytes()) else { continue };
-        for node in placement.replicas {
-            copies.insert((key.bytes().to_vec(), node));
+        for name in placement.replicas {
+            copies.insert((key.bytes().to_vec(), name));
         }
     }
     copies

@@ -17,7 +17,7 @@ use crate::command::wrap::{flow, fold};
 use crate::command::{
     Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
 };
-use crate::repl::console::{Console, Ran};
+use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::input::{Input, parse_line};
 use crate::repl::session::Session;
@@ -47,6 +47,7 @@ pub(super) struct Course {
     pub chapters: Rc<[Chapter]>,
     pub seed: u64,
     pub is_demo: bool,
+    /// True to keep a recording up to date, for a page.
     pub records: bool,
 }
 
@@ -89,7 +90,7 @@ impl Course {
         // The chapter needs the state that the earlier chapters on its cluster leave behind.
         let earlier_steps = chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps);
         for line in earlier_steps.flat_map(Step::commands) {
-            lesson.run_own_line(line, true, console)?;
+            lesson.run_scripted_line(line, true, console)?;
         }
         lesson.play_chapter(chapter, console)?;
         Ok(lesson)
@@ -114,7 +115,7 @@ impl Lesson {
         mut input: Input,
         driver: &mut dyn Driver,
         console: &mut Console,
-    ) -> Result<Ran, CommandError> {
+    ) -> Result<StatementOutcome, CommandError> {
         input.check(|parsed, text| {
             driver.allow(parsed)?;
             Ok(self.allow(parsed, text)?)
@@ -123,84 +124,120 @@ impl Lesson {
             input.command(),
             Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics }))
         );
-        let ran = console.run(&mut self.session, input, driver)?;
+        let outcome = console.run(&mut self.session, input, driver)?;
         // The lesson's next steps may take long.
         console.output.flush()?;
 
         if asks_for_help {
             self.say(LESSON_COMMANDS, console)?;
         }
-        // A hyphen does not end a word: a flag such as `--consistency` is not the command of that
-        // name.
-        if let Some(hint) = ran.error.as_ref().and_then(|error| error.diagnostic().hint)
-            && let Some(name) =
-                hint.split([' ', ',', ';', ':', '`']).find(|word| self.refuses(word))
+
+        // The hint of an error may suggest a command that the exercise refuses. A hyphen does not
+        // end a word, because a flag such as `--consistency` is not the command of that name.
+        if let Some(error) = &outcome.error
+            && let Some(hint) = error.diagnostic().hint
         {
-            self.say(&format!("This exercise does not allow `{name}`."), console)?;
+            let mut words = hint.split([' ', ',', ';', ':', '`']);
+            if let Some(name) = words.find(|word| self.refuses(word)) {
+                self.say(&format!("This exercise does not allow `{name}`."), console)?;
+            }
         }
-        if ran.flow == Flow::Continue {
+
+        if outcome.flow == Flow::Continue {
             self.check_exercise(console)?;
         }
-        Ok(ran)
+        Ok(outcome)
     }
 
     /// Handles an answer to a question, or a lesson command such as `hint` or `next`. Returns false
     /// for other input.
     pub fn on_word(&mut self, text: &str, console: &mut Console) -> Result<bool, CommandError> {
-        use LessonWord::{Again, Choice, Hint, Leave, Next, Solution};
         let Some(word) = self.parse_word(text) else { return Ok(false) };
+        match self.step().cloned() {
+            Some(Step::Question(question)) => self.on_question_word(word, &question, console)?,
+            Some(Step::Exercise(exercise)) => self.on_exercise_word(word, &exercise, console)?,
+            _ => self.on_other_word(word, console)?,
+        }
+        Ok(true)
+    }
 
-        match (word, self.step().cloned()) {
-            (Choice(at), Some(Step::Question(question))) if at < question.choices.len() => {
-                self.reveal(&question, Some(at), console)?;
+    fn on_question_word(
+        &mut self,
+        word: LessonWord,
+        question: &QuizQuestion,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        match word {
+            LessonWord::Choice(index) if index < question.choices.len() => {
+                self.reveal(question, Some(index), console)
             }
-            (Next | Solution, Some(Step::Question(question))) => {
-                self.reveal(&question, None, console)?
+            LessonWord::Next | LessonWord::Solution => self.reveal(question, None, console),
+            LessonWord::Hint => {
+                let text = "Questions have no hints. Type a letter, or `next` to see the answer.";
+                Ok(self.say(text, console)?)
             }
-            (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
-                self.say(format!("{hint} Type `again` to start over.").trim_start(), console)?;
+            _ => self.on_other_word(word, console),
+        }
+    }
+
+    fn on_exercise_word(
+        &mut self,
+        word: LessonWord,
+        exercise: &Exercise,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        match word {
+            LessonWord::Hint => {
+                let text = format!("{} Type `again` to start over.", exercise.hint);
+                self.say(text.trim_start(), console)?;
                 self.show_goals(console)?;
             }
-            (Hint, Some(Step::Question(_))) => {
-                self.say(
-                    "Questions have no hints. Type a letter, or `next` to see the answer.",
-                    console,
-                )?;
-            }
-            (Again, Some(Step::Exercise(_))) => {
+            LessonWord::Again => {
                 self.simulation().return_to_checkpoint()?;
                 self.say("The cluster is back at the start of the exercise.", console)?;
                 self.show_goals(console)?;
             }
-            (Solution, Some(Step::Exercise(exercise))) if exercise.solution.is_empty() => {
+            LessonWord::Solution if exercise.solution.is_empty() => {
                 self.say("This exercise comes without a solution.", console)?;
             }
-            (Solution, Some(Step::Exercise(exercise))) => {
+            LessonWord::Solution => {
                 // The solution was written for the cluster as it was when the exercise began.
                 self.simulation().return_to_checkpoint()?;
                 self.play_solution(&exercise.solution, console)?;
                 self.check_exercise(console)?;
             }
-            (Next, Some(_)) => self.play_from(self.step + 1, console)?,
-            (Next, None) if self.has_next_chapter() => {
-                self.go_to_chapter(self.chapter + 1, console)?
+            _ => self.on_other_word(word, console)?,
+        }
+        Ok(())
+    }
+
+    /// Handles a word that has no special meaning at the current step.
+    fn on_other_word(
+        &mut self,
+        word: LessonWord,
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        match word {
+            LessonWord::Next if self.step().is_some() => self.play_from(self.step + 1, console)?,
+            LessonWord::Next if self.has_next_chapter() => {
+                self.go_to_chapter(self.chapter + 1, console)?;
             }
-            (Again, _) => self.go_to_chapter(self.chapter, console)?,
-            (Next | Leave, _) => {
+            LessonWord::Next | LessonWord::Leave => {
                 self.is_over = true;
                 print("You are back at your own cluster.", console)?;
             }
-            _ => self.say(self.help(), console)?,
+            LessonWord::Again => self.go_to_chapter(self.chapter, console)?,
+            LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution => {
+                self.say(self.help(), console)?;
+            }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Returns the checklist of the current exercise, or an empty list if there is no exercise.
     pub fn goals(&self) -> Vec<GoalStatus> {
-        let (Some(exercise), Session::Simulated(simulation)) = (self.exercise(), &self.session)
-        else {
-            return Vec::new();
-        };
+        let Some(exercise) = self.exercise() else { return Vec::new() };
+        let Session::Simulated(simulation) = &self.session else { return Vec::new() };
         let status = |goal: &ExerciseGoal| goal.status(simulation.cluster(), &self.baseline);
         exercise.goals.iter().map(status).collect()
     }
@@ -233,9 +270,13 @@ impl Lesson {
 
     /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
     pub fn refuses(&self, name: &str) -> bool {
+        let Some(exercise) = self.exercise() else { return false };
+        let Some(spec) = grammar::find(name) else { return false };
         // Ignore aliases such as `set`, which appear in hints as ordinary words.
-        let spec = grammar::find(name).filter(|spec| spec.name == name);
-        let (Some(exercise), Some(spec)) = (self.exercise(), spec) else { return false };
+        if spec.name != name {
+            return false;
+        }
+
         let is_listed = exercise.allowed.is_empty()
             || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
         !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
@@ -257,6 +298,7 @@ impl Lesson {
         }
     }
 
+    /// Plays a chapter from its start. The lesson is over if the chapter cannot be opened.
     pub(super) fn go_to_chapter(
         &mut self,
         chapter: usize,
@@ -268,7 +310,14 @@ impl Lesson {
             self.simulation().return_to_checkpoint()?;
             return self.play_chapter(chapter, console);
         }
-        *self = self.course.clone().open(chapter, console).inspect_err(|_| self.is_over = true)?;
+
+        match self.course.clone().open(chapter, console) {
+            Ok(lesson) => *self = lesson,
+            Err(error) => {
+                self.is_over = true;
+                return Err(error);
+            }
+        }
         Ok(())
     }
 
@@ -301,7 +350,7 @@ impl Lesson {
             self.show(&step, console)?;
 
             match step {
-                Step::Type(line, is_quiet) => self.run_own_line(&line, is_quiet, console)?,
+                Step::Type(line, is_quiet) => self.run_scripted_line(&line, is_quiet, console)?,
                 Step::Question(_) | Step::Exercise(_) if self.course.is_demo => {
                     self.say("[`kvsim lesson FILE` waits for your answer here]", console)?;
                 }
@@ -331,7 +380,7 @@ impl Lesson {
     ) -> Result<(), CommandError> {
         for line in solution {
             print(&format!("kvsim> {line}"), console)?;
-            self.run_own_line(line, chapters::hides_answers(line), console)?;
+            self.run_scripted_line(line, chapters::hides_answers(line), console)?;
         }
         let missing = self.unmet_goals().join(", ");
         if !missing.is_empty() {
@@ -340,7 +389,8 @@ impl Lesson {
         Ok(())
     }
 
-    fn run_own_line(
+    /// Runs one of the lesson's own command lines. Ctrl-C ends the lesson.
+    fn run_scripted_line(
         &mut self,
         line: &str,
         is_quiet: bool,
@@ -352,20 +402,26 @@ impl Lesson {
             input.check(|parsed, text| Ok(self.allow(parsed, text)?));
             input.typed.comment = TYPED_BY_LESSON;
             input.typed.is_quiet = is_quiet;
-            if console.interrupt.is_set()
-                || console.run(&mut self.session, input, &mut teacher)?.flow == Flow::Interrupted
-            {
-                self.is_over = true;
-                if self.course.is_demo {
-                    return Err(interrupt::stopped("demo"));
-                }
-                return Err(CommandError::Stopped {
-                    command: "lesson",
-                    holds: ": you are back at your own cluster".into(),
-                });
+
+            if console.interrupt.is_set() {
+                return Err(self.stop());
+            }
+            let outcome = console.run(&mut self.session, input, &mut teacher)?;
+            if outcome.flow == Flow::Interrupted {
+                return Err(self.stop());
             }
         }
         Ok(())
+    }
+
+    /// Ends the lesson after Ctrl-C, and returns the error that says so.
+    fn stop(&mut self) -> CommandError {
+        self.is_over = true;
+        if self.course.is_demo {
+            return interrupt::stopped("demo");
+        }
+        let detail = ": you are back at your own cluster".to_owned();
+        CommandError::Stopped { command: "lesson", detail }
     }
 
     /// Grades a choice or reveals the answer, then continues.
@@ -407,9 +463,9 @@ impl Lesson {
     fn parse_choice_text(&self, text: &str) -> Option<LessonWord> {
         let Step::Question(question) = self.step()? else { return None };
         let typed = text.trim_end_matches('.');
-        for (at, choice) in question.choices.iter().enumerate() {
+        for (index, choice) in question.choices.iter().enumerate() {
             if choice.trim_end_matches('.').eq_ignore_ascii_case(typed) {
-                return Some(LessonWord::Choice(at));
+                return Some(LessonWord::Choice(index));
             }
         }
 
@@ -420,18 +476,17 @@ impl Lesson {
 
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are
     /// always allowed.
-    fn allow(
-        &self,
-        ParsedCommand { spec, command, effect, .. }: &ParsedCommand,
-        text: &str,
-    ) -> Result<(), UsageError> {
+    fn allow(&self, parsed: &ParsedCommand, text: &str) -> Result<(), UsageError> {
+        let ParsedCommand { spec, command, effect, .. } = parsed;
         if let Command::Session(SessionCommand::Reset { .. }) = command {
             let instead =
                 "type `again` to start over, or `leave` to return to your own cluster".to_owned();
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
         }
         let Some(exercise) = self.exercise() else { return Ok(()) };
-        // `explain` really runs the request, so it counts as that command.
+
+        // `explain` really runs the request, so it counts as that command. Its arguments then begin
+        // one word later.
         let name = match command {
             Command::Time(TimeCommand::Explain { operation, .. }) => operation.name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
@@ -498,9 +553,12 @@ impl Lesson {
         Ok(())
     }
 
+    /// Returns the line that tells the user what to type at the current step.
     fn help(&self) -> &'static str {
+        if self.course.is_demo {
+            return "";
+        }
         match self.step() {
-            _ if self.course.is_demo => "",
             Some(Step::Question(_)) => "[type a letter, `next` or `leave`]",
             Some(_) => "[type a command, `hint`, `back`, `again`, `solution`, `next` or `leave`]",
             None if self.has_next_chapter() => {

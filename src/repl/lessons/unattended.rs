@@ -35,7 +35,9 @@ pub fn play_demo(
             }
             NextChapter::End => break,
             NextChapter::List | NextChapter::Chapter(_) => {
-                titles(&demo.course.chapters).try_for_each(|line| print(&line, console))?;
+                for title in titles(&demo.course.chapters) {
+                    print(&title, console)?;
+                }
             }
         }
     }
@@ -49,41 +51,50 @@ pub fn export(
     seed: u64,
     console: &mut Console,
 ) -> Result<(SessionExport, Vec<String>), CommandError> {
-    let mut lesson = Course { chapters: chapters.into(), seed, is_demo: false, records: true }
-        .open(0, console)?;
-    let mut earlier = Vec::new();
+    let course = Course { chapters: chapters.into(), seed, is_demo: false, records: true };
+    let mut lesson = course.open(0, console)?;
+    let mut earlier_recordings = Vec::new();
     let mut warnings = Vec::new();
     loop {
-        while lesson.step().is_some() {
-            if let Some(solution) = lesson.exercise().map(|exercise| exercise.solution.clone()) {
-                // Later steps assume that the exercise is solved.
-                if solution.is_empty() {
-                    break;
-                }
-                lesson.say("Pause here to think. A solution follows.", console)?;
-                lesson.play_solution(&solution, console)?;
-                lesson.record_solved();
-                warnings.extend(
-                    lesson.unmet_goals().iter().map(|goal| format!("{MISSES_GOAL}: {goal}")),
-                );
-            }
-            lesson.play_from(lesson.step + 1, console)?;
-        }
+        warnings.extend(solve_chapter(&mut lesson, console)?);
 
         let Some(next) = lesson.course.chapters.get(lesson.chapter + 1) else { break };
         // Chapters on one cluster make one recording.
         if !next.continues {
-            earlier.push(lesson.simulation().recording());
+            earlier_recordings.push(lesson.simulation().recording());
         }
         lesson.go_to_chapter(lesson.chapter + 1, console)?;
     }
 
     let mut export = lesson.simulation().export(&mut NoProgress)?;
-    if !earlier.is_empty() {
-        export.recordings.splice(..0, earlier);
+    if !earlier_recordings.is_empty() {
+        export.recordings.splice(..0, earlier_recordings);
         export.script = Err("each chapter has its own cluster, and a script has one");
     }
     Ok((export, warnings))
+}
+
+/// Plays the rest of the chapter, and runs the solution of each exercise. Returns a warning per
+/// goal that a solution misses.
+fn solve_chapter(lesson: &mut Lesson, console: &mut Console) -> Result<Vec<String>, CommandError> {
+    let mut warnings = Vec::new();
+    while lesson.step().is_some() {
+        if let Some(exercise) = lesson.exercise() {
+            // Later steps assume that the exercise is solved.
+            if exercise.solution.is_empty() {
+                break;
+            }
+            let solution = exercise.solution.clone();
+            lesson.say("Pause here to think. A solution follows.", console)?;
+            lesson.play_solution(&solution, console)?;
+            lesson.record_solved();
+            for goal in lesson.unmet_goals() {
+                warnings.push(format!("{MISSES_GOAL}: {goal}"));
+            }
+        }
+        lesson.play_from(lesson.step + 1, console)?;
+    }
+    Ok(warnings)
 }
 
 /// Skips ahead to an exercise, across chapters if necessary. Returns false if no exercise is left.
@@ -120,17 +131,16 @@ pub fn grade(
     // The lesson waits at its first unsolved exercise, so all exercises before this step are
     // solved.
     let chapters = &lesson.course.chapters;
-    let count = |steps: &[ChapterStep]| {
-        steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
-    };
-    let total = |chapters: &[Chapter]| chapters.iter().map(Chapter::exercises).sum::<usize>();
-    let solved =
-        total(&chapters[..lesson.chapter]) + count(&chapters[lesson.chapter].steps[..lesson.step]);
-    let unsolved = lesson.exercise().map(|exercise| exercise.text.clone());
+    let in_earlier_chapters: usize =
+        chapters[..lesson.chapter].iter().map(Chapter::exercises).sum();
+    let earlier_steps = &chapters[lesson.chapter].steps[..lesson.step];
+    let in_this_chapter =
+        earlier_steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count();
+
     Ok(Response::Marked {
-        solved,
-        exercises: total(chapters),
-        unsolved,
+        solved: in_earlier_chapters + in_this_chapter,
+        exercises: chapters.iter().map(Chapter::exercises).sum(),
+        unsolved: lesson.exercise().map(|exercise| exercise.text.clone()),
         missing: lesson.unmet_goals(),
     })
 }

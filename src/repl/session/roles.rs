@@ -14,8 +14,9 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Comma
     let accepts_zones = command.accepts_zones();
     for name in command.nodes_mut() {
         if name.starts_with('@') {
-            *name = node(name, session)?;
+            *name = resolve_role(name, session)?;
         }
+
         if zone::named_by(name).is_some() {
             if session.simulation().is_none() {
                 return Err(zone::unsupported().into());
@@ -24,15 +25,20 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Comma
                 let message = format!("'{name}' is a zone, but this command needs a node");
                 return Err(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES).into());
             }
-        } else if ["leader", "primary", "replica"].contains(&&**name)
-            && !session.nodes().contains(name)
+        } else if matches!(name.as_str(), "leader" | "primary" | "replica")
+            && !session.node_names().contains(name)
         {
+            // The user has probably left out the `@` of a role.
             let unknown = Error::UnknownNode { label: name.clone(), known: Vec::new() };
             return Err(unknown.diagnostic().hint(ROLES).into());
         }
     }
-    if let (Session::Real { last_faulted, .. }, Some(node)) = (session, faulted_node(command)) {
-        *last_faulted = Some(node);
+
+    // A real session has no journal in which `@last` could be looked up.
+    if let Session::Real { last_faulted, .. } = session
+        && let Some(name) = faulted_node(command)
+    {
+        *last_faulted = Some(name);
     }
     Ok(())
 }
@@ -40,8 +46,8 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Comma
 /// Returns the node that a `kill`, `pause` or `partition` names first.
 fn faulted_node(command: &Command) -> Option<String> {
     match command {
-        Command::Fault(FaultCommand::Kill { id, .. } | FaultCommand::Pause { id }) => {
-            Some(id.clone())
+        Command::Fault(FaultCommand::Kill { name, .. } | FaultCommand::Pause { name }) => {
+            Some(name.clone())
         }
         Command::Fault(FaultCommand::Partition { sides, .. }) => {
             sides.iter().flatten().next().cloned()
@@ -50,34 +56,38 @@ fn faulted_node(command: &Command) -> Option<String> {
     }
 }
 
-fn node(role: &str, session: &mut Session) -> Result<String, CommandError> {
-    let nobody = |why: &str, hint: &str| {
-        CommandError::Session(
-            Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint),
-        )
-    };
-    match role.split_once(':') {
-        None if role == "@last"
-            && matches!(session, Session::Real { cluster, .. } if cluster.directory().is_none()) =>
-        {
-            Err(nobody(
-                ", because kvsim causes no faults here",
-                "name the node instead; `nodes` lists them",
-            ))
-        }
-        None if role == "@last" => session.last_faulted().ok_or_else(|| {
-            nobody("", "`@last` is the node of the last `kill`, `pause` or `partition`")
-        }),
-        None if role == "@leader" => session.leader(),
-        Some((kind @ ("@primary" | "@replica"), key)) => {
-            let index = if kind == "@primary" { 0 } else { 1 };
-            let node = session.replicas(key.as_bytes())?.into_iter().nth(index);
-            node.ok_or_else(|| {
-                nobody(", because the key has too few replicas", "`where KEY` lists its replicas")
-            })
-        }
-        _ => Err(nobody("", ROLES)),
+/// Returns the name of the node that has `role`.
+fn resolve_role(role: &str, session: &mut Session) -> Result<String, CommandError> {
+    if role == "@leader" {
+        return session.leader();
     }
+
+    if role == "@last" {
+        if let Session::Real { cluster, .. } = session
+            && cluster.directory().is_none()
+        {
+            let hint = "name the node instead; `nodes` lists them";
+            return Err(unresolved(role, ", because kvsim causes no faults here", hint));
+        }
+        let hint = "`@last` is the node of the last `kill`, `pause` or `partition`";
+        return session.last_faulted().ok_or_else(|| unresolved(role, "", hint));
+    }
+
+    let (index, key) = match role.split_once(':') {
+        Some(("@primary", key)) => (0, key),
+        Some(("@replica", key)) => (1, key),
+        _ => return Err(unresolved(role, "", ROLES)),
+    };
+    let replicas = session.replicas(key.as_bytes())?;
+    replicas.into_iter().nth(index).ok_or_else(|| {
+        unresolved(role, ", because the key has too few replicas", "`where KEY` lists its replicas")
+    })
+}
+
+/// Returns the error for a role that no node has. `reason` continues the sentence.
+fn unresolved(role: &str, reason: &str, hint: &str) -> CommandError {
+    let message = format!("no node is {role}{reason}");
+    CommandError::Session(Diagnostic::new(ErrorCode::UnknownNode, message).hint(hint))
 }
 
 impl Session {
@@ -108,13 +118,10 @@ fn leader(backend: &mut impl Backend) -> Result<String, CommandError> {
     if let Ok(servers) = backend.servers() {
         return Ok(servers.leader()?);
     }
-    let absent = || {
-        CommandError::Session(
-            Diagnostic::new(ErrorCode::NoLeader, "no leader is elected")
-                .hint("run `wait failover`"),
-        )
-    };
-    backend.inspection()?.leader_report()?.leader.ok_or_else(absent)
+    backend.inspection()?.leader_report()?.leader.ok_or_else(|| {
+        let diagnostic = Diagnostic::new(ErrorCode::NoLeader, "no leader is elected");
+        CommandError::Session(diagnostic.hint("run `wait failover`"))
+    })
 }
 
 fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error> {

@@ -32,7 +32,7 @@ pub struct DataDir {
     /// The id of the cluster, if the snapshot is empty.
     new_uid: u64,
     /// The error of a rewrite that was neither committed nor rolled back.
-    lost_by: Option<String>,
+    fatal_error: Option<String>,
 }
 
 impl DataDir {
@@ -49,7 +49,7 @@ impl DataDir {
             path: path.to_owned(),
             locked,
             new_uid: boot_id::random(),
-            lost_by: None,
+            fatal_error: None,
         })
     }
 
@@ -71,7 +71,7 @@ impl DataDir {
     /// Fails after a rewrite that was neither committed nor rolled back. The next start might
     /// discard new writes.
     pub fn check_usable(&self) -> Result<(), CommandError> {
-        match &self.lost_by {
+        match &self.fatal_error {
             Some(why) => Err(CommandError::UndoFailed { why: why.clone() }),
             None => Ok(()),
         }
@@ -87,11 +87,11 @@ impl DataDir {
     /// Restores the initial snapshot and runs `build` on it, replacing the current files.
     pub fn rebuild<T>(
         &mut self,
-        nodes: &[String],
+        node_names: &[String],
         interrupt: &CtrlC,
         build: impl FnOnce(Backing) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
-        self.rewrite(nodes, |directory| {
+        self.rewrite(node_names, |directory| {
             directory.restore(&*directory.disk, interrupt)?;
             build(directory.backing(None, None))
         })
@@ -100,7 +100,7 @@ impl DataDir {
     /// Like [`DataDir::rebuild`], but starts from an empty directory, as do all later replays.
     pub fn reset<T>(
         &mut self,
-        nodes: &[String],
+        node_names: &[String],
         build: impl FnOnce(Backing) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
         // Use a new id, so that old WAL backups are not mistaken for this cluster's.
@@ -111,7 +111,7 @@ impl DataDir {
             vnodes: None,
             new_uid,
         };
-        let built = self.rewrite(nodes, |_| build(backing))?;
+        let built = self.rewrite(node_names, |_| build(backing))?;
         self.disk.snapshot().clear();
         self.new_uid = new_uid;
         Ok(built)
@@ -120,10 +120,10 @@ impl DataDir {
     /// Moves the files aside, and keeps those that `build` writes if it succeeds.
     fn rewrite<T>(
         &mut self,
-        nodes: &[String],
+        node_names: &[String],
         build: impl FnOnce(&DataDir) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
-        if let Some(why) = &self.lost_by {
+        if let Some(why) = &self.fatal_error {
             return Err(ReplayError::DirectoryLost(why.clone()));
         }
         let disk = Arc::clone(&self.disk);
@@ -134,33 +134,45 @@ impl DataDir {
                 "close other programs that use the data directory, and try again",
             )
         })?;
-        self.check_only_own_directories(nodes)?;
+        self.check_only_own_directories(node_names)?;
 
+        // Start without an error, so that any error belongs to the new files.
         let old_error = disk.replace_error(None);
         let old_files = disk.close_files();
-        let built = rewrite::begin(&*disk).map_err(disk_failed).and_then(|()| {
-            // Skip fsyncs: the commit syncs everything, and an earlier crash discards these files.
-            let built = disk.without_syncs(|| build(self));
-            if let Some(error) = disk.error() {
-                return Err(disk_failed(error));
-            }
-            let built = built?;
-            rewrite::commit(&*disk).map_err(disk_failed)?;
-            Ok(built)
-        });
+        let result = self.build_and_commit(build);
+        if result.is_ok() {
+            disk.replace_error(None);
+            return result;
+        }
 
-        if built.is_err()
-            && let Err(error) = roll_back(&*disk).and_then(|()| disk.reopen(old_files))
-        {
+        // Go back to the old files, and to their error state.
+        if let Err(error) = roll_back(&*disk).and_then(|()| disk.reopen(old_files)) {
             let why = error.to_string();
-            self.lost_by = Some(why.clone());
+            self.fatal_error = Some(why.clone());
             return Err(ReplayError::DirectoryLost(why));
         }
-        // After a rollback, restore the earlier error state. After a commit, clear it.
-        disk.replace_error(if built.is_err() { old_error } else { None });
-        built
+        disk.replace_error(old_error);
+        result
     }
 
+    /// Runs `build` inside a rewrite. After an error, the caller must roll the rewrite back.
+    fn build_and_commit<T>(
+        &self,
+        build: impl FnOnce(&DataDir) -> Result<T, ReplayError>,
+    ) -> Result<T, ReplayError> {
+        rewrite::begin(&*self.disk).map_err(disk_failed)?;
+        // Skip fsyncs: the commit syncs everything, and an earlier crash discards these files.
+        let result = self.disk.without_syncs(|| build(self));
+        if let Some(error) = self.disk.error() {
+            return Err(disk_failed(error));
+        }
+
+        let value = result?;
+        rewrite::commit(&*self.disk).map_err(disk_failed)?;
+        Ok(value)
+    }
+
+    /// Writes the files of the snapshot to the disk `to`.
     fn restore(&self, to: &dyn Disk, interrupt: &CtrlC) -> Result<(), ReplayError> {
         let files = self.disk.snapshot().files().map_err(|error| match error {
             SnapshotError::Read(_) => ReplayError::impossible(error, NEW_SESSION),
@@ -172,21 +184,21 @@ impl DataDir {
     }
 
     /// Fails on subdirectories that belong to no node, such as a user's backup.
-    fn check_only_own_directories(&self, nodes: &[String]) -> Result<(), ReplayError> {
-        let names = self.disk.list("").map_err(disk_failed)?;
-        // A rewrite does not touch what recovery has moved aside.
-        let is_own =
-            |name: &str| nodes.iter().any(|node| node == name) || name.starts_with("_ASIDE.");
-        match names.iter().filter_map(|name| name.strip_suffix('/')).find(|name| !is_own(name)) {
-            Some(name) => {
-                let why = format!(
-                    "that could delete {}, which belongs to no node",
-                    escape::abbreviated(name.as_bytes())
-                );
-                Err(ReplayError::impossible(why, "move that directory out of the data directory"))
+    fn check_only_own_directories(&self, node_names: &[String]) -> Result<(), ReplayError> {
+        for entry in self.disk.list("").map_err(disk_failed)? {
+            let Some(directory) = entry.strip_suffix('/') else { continue };
+            let is_node = node_names.iter().any(|name| name == directory);
+            // A rewrite does not touch what recovery has moved aside.
+            if is_node || directory.starts_with("_ASIDE.") {
+                continue;
             }
-            None => Ok(()),
+
+            let directory = escape::abbreviated(directory.as_bytes());
+            let why = format!("that could delete {directory}, which belongs to no node");
+            let remedy = "move that directory out of the data directory";
+            return Err(ReplayError::impossible(why, remedy));
         }
+        Ok(())
     }
 }
 

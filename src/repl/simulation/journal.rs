@@ -85,9 +85,15 @@ pub struct Outcome {
     pub result: ResultDigest,
     /// The transactions that its failure has spoiled.
     pub spoiled: Option<Spoils>,
-    /// The ring and the final event hash, which a replay on that ring must match. `None` before the
-    /// first run.
-    pub proof: Option<(RingShape, u64)>,
+    /// `None` before the first run.
+    pub fingerprint: Option<Fingerprint>,
+}
+
+/// The event hash after an entry. A replay on the same ring must reach the same hash.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Fingerprint {
+    pub ring: RingShape,
+    pub event_hash: u64,
 }
 
 /// The extent of an entry's effects. Each level includes the previous ones.
@@ -206,22 +212,29 @@ impl Journal {
     }
 }
 
-/// Returns the text of the `entries` that had an effect and are not in `others`.
+/// Returns the text of the `entries` that had an effect.
+pub fn command_texts<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<String> {
+    let commands = entries.into_iter().filter(|entry| entry.outcome.impact > Impact::None);
+    commands.map(|entry| entry.text().to_owned()).collect()
+}
+
+/// Like [`command_texts`], but leaves out the entries that are also in `others`.
 pub fn missing_commands<'a>(
     entries: impl IntoIterator<Item = &'a Entry>,
     others: impl IntoIterator<Item = &'a Entry>,
 ) -> Vec<String> {
-    let others: BTreeSet<u64> = others.into_iter().map(|entry| entry.id).collect();
-    entries
-        .into_iter()
-        .filter(|entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id))
-        .map(|entry| entry.text().to_owned())
-        .collect()
+    let other_ids: BTreeSet<u64> = others.into_iter().map(|entry| entry.id).collect();
+    command_texts(entries.into_iter().filter(|entry| !other_ids.contains(&entry.id)))
 }
 
 impl Entry {
     pub fn new(typed: Typed, action: Action) -> Entry {
         Entry { typed: Some(typed), action, ..Entry::default() }
+    }
+
+    /// Returns a copy that counts as never run, so that a replay gives it a new outcome.
+    pub fn without_outcome(&self) -> Entry {
+        Entry { outcome: Outcome::default(), ..self.clone() }
     }
 
     pub fn text(&self) -> &str {

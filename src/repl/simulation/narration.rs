@@ -99,10 +99,11 @@ fn picture(response: &Response) -> Option<Picture> {
 
 /// Shortens a text to [`MAX_RECORDED_BYTES`], and says how much is missing.
 fn cut(text: &str) -> String {
-    match text.split_at(text.floor_char_boundary(MAX_RECORDED_BYTES)) {
-        (all, "") => all.to_owned(),
-        (start, rest) => format!("{start}\n.. and {} more bytes", rest.len()),
+    if text.len() <= MAX_RECORDED_BYTES {
+        return text.to_owned();
     }
+    let (start, rest) = text.split_at(text.floor_char_boundary(MAX_RECORDED_BYTES));
+    format!("{start}\n.. and {} more bytes", rest.len())
 }
 
 /// The limit of one recorded command or answer: enough for a table of a hundred nodes.

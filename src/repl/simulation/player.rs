@@ -11,7 +11,7 @@ use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptio
 use xxhash_rust::xxh3::Xxh3;
 
 use super::inputs;
-use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
+use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, RingShape, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::files::OpenFn;
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
@@ -103,8 +103,8 @@ impl Player {
         self.begin(entry, !is_step);
 
         // The impact is found by comparing the state before and after the command.
-        let hash = self.cluster.inspect().event_hash();
-        let changes = self.cluster.transactions().changes();
+        let hash_before = self.cluster.inspect().event_hash();
+        let changes_before = self.cluster.transactions().changes();
         let was_spoiled = self.cluster.transactions().failed_step().is_some();
 
         let (mut result, effect) = match command {
@@ -128,17 +128,19 @@ impl Player {
             self.cluster.inspect().add_late_replicas(report);
         }
 
-        let lost = match &result {
-            Ok(_) => None,
-            Err(error) => LostStep::from_command(command, entry.text(), error),
-        };
-        entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
+        // A failed step spoils its transaction, so that the other steps cannot commit without it.
+        entry.outcome.spoiled = None;
+        if let Err(error) = &result
+            && let Some(step) = LostStep::from_command(command, entry.text(), error)
+        {
+            entry.outcome.spoiled = self.spoil(&step);
+        }
         entry.outcome.result = digest(&result);
 
         let has_played = self.cluster.now() != entry.outcome.began
-            || self.cluster.inspect().event_hash() != hash;
+            || self.cluster.inspect().event_hash() != hash_before;
         entry.outcome.impact = impact(effect, &result, has_played);
-        if self.cluster.transactions().changes() != changes {
+        if self.cluster.transactions().changes() != changes_before {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
         }
         // Aborting a spoiled transaction must not discard the redo history.
@@ -147,14 +149,13 @@ impl Player {
             entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
         }
 
-        // A file error may have cut the dump short, so record where the replay must stop.
-        let (stopped, polls) = self.cluster.session().stopped();
-        let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) {
-            Some(polls)
-        } else {
-            stopped
-        };
-        entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
+        // Record where a replay must stop. A `dump` always gets a stop, because a file error may
+        // have cut it short.
+        let (stop_poll, polls) = self.cluster.session().stopped();
+        if entry.stop.is_none() {
+            let is_dump = matches!(command, Command::Bulk(BulkCommand::Dump { .. }));
+            entry.stop = if is_dump { Some(Stop::Poll(polls)) } else { stop_poll.map(Stop::Poll) };
+        }
 
         // A command that `goto` has cut off has no response to record.
         let response = if is_cut_off { None } else { Some(&result) };
@@ -182,19 +183,20 @@ impl Player {
     pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
         self.cluster.session().begin_command(None);
         entry.outcome.ended = self.cluster.now();
-        entry.outcome.proof = Some((self.ring(), self.cluster.inspect().event_hash()));
+        let event_hash = self.cluster.inspect().event_hash();
+        entry.outcome.fingerprint = Some(Fingerprint { ring: self.ring(), event_hash });
 
         let ended = self.take_ended();
         if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
             return;
         }
-        match (&entry.answer, result) {
-            (Some(answer), _) if entry.stopped_at().is_none() => {
-                self.narrate(|_| (**answer).clone())
+        if let Some(answer) = &entry.answer {
+            // If `goto` stopped the entry, its response had not appeared yet.
+            if entry.stopped_at().is_none() {
+                self.narrate(|_| Narration::clone(answer));
             }
-            (None, Some(result)) => self.narrate(|cluster| Narration::from_result(result, cluster)),
-            // There is no response, or `goto` stopped the entry first.
-            _ => {}
+        } else if let Some(result) = result {
+            self.narrate(|cluster| Narration::from_result(result, cluster));
         }
         self.report(ended);
     }
@@ -205,13 +207,13 @@ impl Player {
 
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
         let shown = MAX_SHOWN_REQUESTS.min(ended.len());
-        let more: Vec<_> = ended.extract_if(shown.., |(name, _)| *name == "put").collect();
+        let hidden_puts: Vec<_> = ended.extract_if(shown.., |(name, _)| *name == "put").collect();
         let mut notes = self.cluster.session().take_restores();
-        if !more.is_empty() {
-            let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
+        if !hidden_puts.is_empty() {
+            let acknowledged = hidden_puts.iter().filter(|(_, result)| result.is_ok()).count();
             notes.push(format!(
                 "{} ended ({acknowledged} acknowledged)",
-                plural(more.len(), "more put")
+                plural(hidden_puts.len(), "more put")
             ));
         }
 
@@ -283,24 +285,36 @@ impl Player {
 
 /// Classifies a command's impact. `has_played` is true if time passed or an event ran.
 fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
-    match (effect, result) {
-        // `back` must name the steps that a spoiled transaction has refused, so that the user
-        // repeats them.
-        (_, Err(error)) if error.code() == Some(ErrorCode::StepFailed) => Impact::Read,
-        (Effect::Looks, _) => Impact::None,
-        (_, Err(CommandError::Usage(_) | CommandError::File { .. })) if !has_played => Impact::None,
-        (Effect::Reads, _) => Impact::Read,
-        (_, Err(_)) if !has_played => Impact::Read,
-        (_, Err(error @ (CommandError::Cluster { .. } | CommandError::Session(_))))
+    // `back` must name the steps that a spoiled transaction has refused, so that the user repeats
+    // them.
+    if let Err(error) = result
+        && error.code() == Some(ErrorCode::StepFailed)
+    {
+        return Impact::Read;
+    }
+
+    let is_rejected = matches!(result, Err(CommandError::Usage(_) | CommandError::File { .. }));
+    if effect == Effect::Looks || (is_rejected && !has_played) {
+        return Impact::None;
+    }
+    if effect == Effect::Reads {
+        return Impact::Read;
+    }
+
+    // The command could have changed the cluster, unless it has certainly failed.
+    match result {
+        Err(_) if !has_played => Impact::Read,
+        Err(error @ (CommandError::Cluster { .. } | CommandError::Session(_)))
             if error.diagnostic().says_unchanged =>
         {
             Impact::Attempt
         }
-        (_, Ok(response)) if !response.ok() && !has_played => Impact::Attempt,
+        Ok(response) if !response.ok() && !has_played => Impact::Attempt,
         _ => Impact::Change,
     }
 }
 
+/// Summarises a result, so that a replay on another ring can report what differs.
 fn digest(result: &CommandResult) -> ResultDigest {
     let response = match result {
         Ok(response) => response,
@@ -313,7 +327,8 @@ fn digest(result: &CommandResult) -> ResultDigest {
             reads.iter().map(|read| read.result.as_ref().ok()?.value.as_deref()).collect()
         }
         Response::PutMany(puts) => {
-            puts.iter().map(|put| put.result.is_ok().then_some(&*put.key)).collect()
+            // The keys of the successful puts stand in for values.
+            puts.iter().map(|put| if put.result.is_ok() { Some(&*put.key) } else { None }).collect()
         }
         Response::Transaction(TransactionResponse::Accessed { accesses, .. }) => {
             accesses.iter().map(|access| access.value.as_deref()).collect()

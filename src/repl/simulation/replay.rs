@@ -46,23 +46,26 @@ pub fn replay(
     })?;
 
     for entry in entries {
-        let proof = entry.outcome.proof;
-        let is_same_ring = proof.is_some_and(|(ring, _)| ring == player.ring());
+        let expected = entry.outcome.fingerprint;
+        let is_same_ring = expected.is_some_and(|expected| expected.ring == player.ring());
         // A command that changed nothing matters only to a recording.
         if is_same_ring && entry.outcome.impact == Impact::None && !records {
             continue;
         }
+
         player.play(entry, &mut |milestone| progress.show(milestone));
         // These were reported when they first happened.
         player.reports.clear();
         check_interrupt(interrupt)?;
 
-        if is_same_ring && entry.outcome.proof != proof {
+        if is_same_ring && entry.outcome.fingerprint != expected {
             let why =
                 format!("`{}` has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        let is_new_stop = proof.is_none() && entry.stop.is_some();
+
+        // `goto` adds a copy of the running command that must stop early. Check that it did.
+        let is_new_stop = expected.is_none() && entry.stop.is_some();
         if is_new_stop && (entry.stopped_at().is_none() || is_lost_by_stop(entry, &player)) {
             return Err(ReplayError::CannotStop);
         }

@@ -17,37 +17,23 @@ use crate::command::numbers::duration_literal;
 use crate::repl::save::SavedScript;
 
 pub fn write(simulation: &Simulation) -> SavedScript {
-    let Simulation { start, recovered, journal, player, directory, .. } = simulation;
-    let mut text = if has_zones(recovered) { joins(start, recovered) } else { header(start) };
+    let Simulation { initial_config, recovered_members, journal, player, .. } = simulation;
+    let mut caveats = flag_caveats(initial_config);
+    caveats.extend(session_caveats(simulation));
+    let mut text = if has_zones(recovered_members) {
+        joins(initial_config, recovered_members)
+    } else {
+        header(initial_config)
+    };
 
-    let mut caveats = flag_caveats(start);
-    if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
-        let caveat = "the script is not a backup, because it lacks the keys that the data \
-                      directory held at the start; `dump` saves all keys";
-        caveats.insert(caveat.to_owned());
-    }
-    if directory.as_ref().is_some_and(|directory| directory.disk.error().is_some()) {
-        caveats.insert(
-            "the disk failed during this session, and the script does not repeat that".to_owned(),
-        );
-    }
-    if journal.inputs.error().is_some() {
-        caveats
-            .insert("the script works only while the files that it reads are unchanged".to_owned());
-    }
-    if journal.is_full() {
-        caveats.insert(format!(
-            "the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"
-        ));
-    }
-
-    let mut vnodes = start.vnodes;
+    // Write a line per statement, and track the `vnodes` that the script has at that line.
+    let mut vnodes = initial_config.vnodes;
     for entry in journal.past() {
         let Some(typed) = &entry.typed else { continue };
         let Some(line) = line(entry) else { continue };
         caveats.extend(caveat(entry));
-        if let Some(new) = entry.vnodes() {
-            vnodes = new;
+        if let Some(new_vnodes) = entry.vnodes() {
+            vnodes = new_vnodes;
         }
 
         let comment = typed.comment;
@@ -56,7 +42,8 @@ pub fn write(simulation: &Simulation) -> SavedScript {
             continue;
         };
 
-        // The stop time is only valid on the session's final ring.
+        // A command that `goto` stopped is followed by that `goto`. Its time is only valid on the
+        // session's final ring.
         if vnodes != player.ring().vnodes {
             vnodes = player.ring().vnodes;
             text += &format!("config vnodes {vnodes}{comment}\n");
@@ -70,10 +57,39 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     SavedScript { text, caveats: caveats.into_iter().collect() }
 }
 
+/// Returns the reasons why the session as a whole cannot be reproduced.
+fn session_caveats(simulation: &Simulation) -> Vec<String> {
+    let mut caveats = Vec::new();
+    if let Some(directory) = &simulation.directory {
+        if !directory.is_new() {
+            let caveat = "the script is not a backup, because it lacks the keys that the data \
+                          directory held at the start; `dump` saves all keys";
+            caveats.push(caveat.to_owned());
+        }
+        if directory.disk.error().is_some() {
+            let caveat = "the disk failed during this session, and the script does not repeat that";
+            caveats.push(caveat.to_owned());
+        }
+    }
+    if simulation.journal.inputs.error().is_some() {
+        let caveat = "the script works only while the files that it reads are unchanged";
+        caveats.push(caveat.to_owned());
+    }
+    if simulation.journal.is_full() {
+        caveats.push(format!(
+            "the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"
+        ));
+    }
+    caveats
+}
+
+/// Returns the line that repeats an entry, or `None` if the script does not need it.
 fn line(entry: &Entry) -> Option<String> {
+    if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None {
+        return None;
+    }
     match &entry.action {
         Action::Nothing => None,
-        _ if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None => None,
         Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => {
             Some(entry.text().to_owned())
         }
@@ -89,6 +105,7 @@ fn line(entry: &Entry) -> Option<String> {
     }
 }
 
+/// Returns the reason why the line of an entry may behave differently in the script.
 fn caveat(entry: &Entry) -> Option<String> {
     let problem = match entry.action {
         Action::ReadAll(_) if entry.text().split(' ').any(|word| word == "-") => return None,
@@ -102,23 +119,24 @@ fn caveat(entry: &Entry) -> Option<String> {
     Some(format!("`{}` {problem}", entry.text()))
 }
 
+/// Returns the `# with:` line for `config`, and a `consistency` command if one is needed.
 fn header(config: &ClusterConfig) -> String {
     let ClusterConfig { nodes, replicas, vnodes, seed, levels: Levels { read, write }, .. } =
         config;
-    let usual = ClusterConfig::default();
+    let defaults = ClusterConfig::default();
     let mut text =
         format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
-    if config.zones != usual.zones {
+    if config.zones != defaults.zones {
         text += &format!(" --zones {}", config.zones);
     }
-    if config.latency != usual.latency {
+    if config.latency != defaults.latency {
         text += &format!(" --latency {}", config.latency);
     }
     for setting in super::stored_settings::unusual(config) {
         text += &format!(" --{setting}");
     }
     text += &format!("{}\n", CapacityFlags::from_config(config));
-    if config.levels != usual.levels {
+    if config.levels != defaults.levels {
         text += &format!("consistency --read {} --write {}\n", read.name(), write.name());
     }
     text
@@ -139,13 +157,14 @@ fn joins(config: &ClusterConfig, members: &[Member]) -> String {
     text
 }
 
+/// Returns a caveat for the settings that the header cannot fully express.
 fn flag_caveats(config: &ClusterConfig) -> BTreeSet<String> {
-    let usual = ClusterConfig::default();
+    let defaults = ClusterConfig::default();
     let mut flags = String::new();
-    if config.timeout != usual.timeout {
+    if config.timeout != defaults.timeout {
         flags += &format!(" --timeout {}us", config.timeout.as_micros());
     }
-    if config.max_value != usual.max_value {
+    if config.max_value != defaults.max_value {
         flags += &format!(" --max-value {}", config.max_value);
     }
 

@@ -43,8 +43,11 @@ pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
         return Ok(false);
     }
     let old = Note::Settings.read(disk).map_err(io::Error::other)?;
-    let others = old.lines().filter_map(parse).filter(|other| other.name() != setting.name());
-    let text: String = others.chain([setting]).map(|setting| line(setting) + "\n").collect();
+    let mut settings: Vec<Setting> = old.lines().filter_map(parse).collect();
+    settings.retain(|other| other.name() != setting.name());
+    settings.push(setting);
+
+    let text: String = settings.into_iter().map(|setting| line(setting) + "\n").collect();
     Note::Settings.write(disk, &text)?;
     Ok(true)
 }

@@ -134,7 +134,7 @@ fn redo_reproduces_every_prefix() {
 fn back_restores_state_for_new_commands() {
     let mut world = World::new();
     world.run_all(&["put apple 1", "removenode node4"]);
-    let before = world.outcome(0).proof.unwrap().1;
+    let before = world.outcome(0).fingerprint.unwrap().event_hash;
     world.run_all(&["get apple", "show", "check"]);
 
     assert_eq!(
@@ -406,7 +406,7 @@ fn replay_touches_no_files() {
     assert_eq!(world.back(1), ["put c 3"]);
     assert_eq!(
         (world.cluster().inspect().event_hash(), dumped.exists()),
-        (world.outcome(1).proof.unwrap().1, false)
+        (world.outcome(1).fingerprint.unwrap().event_hash, false)
     );
 }
 

@@ -1,5 +1,9 @@
 //! `back`, `goto`, `redo` and `config vnodes`. Each chooses a new past from the journal, and
 //! replays it.
+//!
+//! Nothing is ever reversed. The *past* is the list of entries that the cluster has run (see the
+//! [journal](super::journal)), and a new cluster that runs a shorter or longer list arrives at the
+//! wanted state. `back` and `redo` count only *changes*, and take the reads between them along.
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
@@ -8,7 +12,8 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::Simulation;
 use super::journal::{
-    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, missing_commands,
+    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, command_texts,
+    missing_commands,
 };
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
@@ -26,7 +31,9 @@ impl Simulation {
         let past = self.past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
         let Some(&first) = changes.iter().nth_back(count - 1) else {
-            return Err(UsageError::NothingToUndo { asked: count, there: changes.len() }.into());
+            return Err(
+                UsageError::NothingToUndo { requested: count, available: changes.len() }.into()
+            );
         };
 
         self.undo(&past, first, [], progress).map_err(cannot_go_back)?;
@@ -62,20 +69,20 @@ impl Simulation {
         let undone = self.journal.undone();
         let changes = changes(undone, 0);
         // `goto` may have undone only reads.
-        let there = if undone.is_empty() { 0 } else { changes.len().max(1) };
-        let asked = count.unwrap_or(there).max(1);
-        if asked > there {
-            return Err(UsageError::NothingToRedo { asked, there }.into());
+        let available = if undone.is_empty() { 0 } else { changes.len().max(1) };
+        let count = count.unwrap_or(available).max(1);
+        if count > available {
+            return Err(UsageError::NothingToRedo { requested: count, available }.into());
         }
 
         self.check_may_travel().map_err(|error| error.trying_to("redo"))?;
 
         // Stop just before the first change that stays undone.
-        let redone = match changes.get(asked) {
+        let redone = match changes.get(count) {
             Some(&next_change) => &undone[..next_change],
             None => undone,
         };
-        let commands = missing_commands(redone, []);
+        let commands = command_texts(redone);
         let past = [self.journal.done(), redone].concat();
         self.rebuild(self.config_for(&past), past.len(), past, progress)
             .map_err(|error| error.trying_to("redo"))?;
@@ -116,7 +123,7 @@ impl Simulation {
         if time > self.cluster().now() {
             // The user may mistake a forward `goto` for `redo`.
             let undone = self.journal.describe_undone()?;
-            if missing_commands(self.journal.undone(), []).len() <= 1 {
+            if command_texts(self.journal.undone()).len() <= 1 {
                 return None;
             }
             return Some(format!(
@@ -129,11 +136,11 @@ impl Simulation {
             return None;
         }
 
-        let later = self
+        let later_entries = self
             .journal
             .past()
             .filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
-        let count = missing_commands(later, []).len();
+        let count = command_texts(later_entries).len();
         if count <= 1 {
             return None;
         }
@@ -153,16 +160,18 @@ impl Simulation {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;
 
-        // A long recording has dropped its first commands, so they are counted from the end.
+        // Find the first entry to undo. A long recording has dropped its first commands, so count
+        // from the end.
         let events = self.recording().events;
-        let recorded = events
+        let recorded_commands = events
             .iter()
             .filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }))
             .count();
-        let later_commands = recorded.saturating_sub(commands);
-        let typed = (0..past.len()).filter(|at| past[*at].typed.is_some());
-        let first_later = typed.clone().rev().take(later_commands).last();
-        let end = first_later.unwrap_or(past.len());
+        let later_commands = recorded_commands.saturating_sub(commands);
+        let statements: Vec<usize> =
+            (0..past.len()).filter(|index| past[*index].typed.is_some()).collect();
+        let first_later = statements.len().saturating_sub(later_commands);
+        let end = statements.get(first_later).copied().unwrap_or(past.len());
 
         let time = time.max(self.earliest());
         let has_undone =
@@ -171,7 +180,7 @@ impl Simulation {
             return Ok(None);
         }
         let kept = self.journal.past().filter(|entry| entry.typed.is_some()).count();
-        let dropped = typed.count() - kept;
+        let dropped = statements.len() - kept;
 
         // A command that was stopped halfway is shown with the `goto` that would stop it there.
         let now = self.cluster().now().since_start();
@@ -198,7 +207,7 @@ impl Simulation {
         self.stop_time();
         let mut past = self.past().map_err(cannot_go_back)?;
         let since_checkpoint = past.split_off(self.journal.checkpoint());
-        let has_changed = !missing_commands(&since_checkpoint, []).is_empty();
+        let has_changed = !command_texts(&since_checkpoint).is_empty();
         if has_changed {
             self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress)
                 .map_err(cannot_go_back)?;
@@ -215,7 +224,7 @@ impl Simulation {
         change.notes = self.replay_on(RingShape { vnodes, ..old }, progress)?;
 
         let replayed = self.journal.past().filter(|entry| entry.vnodes().is_none());
-        let commands = missing_commands(replayed, []).len();
+        let commands = command_texts(replayed).len();
         Ok(Response::Replayed {
             change,
             commands,
@@ -228,7 +237,7 @@ impl Simulation {
     pub fn restart_with(&mut self, vnodes: u16, replicas: u8) -> Result<Vec<String>, CommandError> {
         self.stop_time();
         let mut notes = self.replay_on(RingShape { vnodes, replicas }, &mut NoProgress)?;
-        self.start = ClusterConfig { vnodes, replicas, ..self.start.clone() };
+        self.initial_config = ClusterConfig { vnodes, replicas, ..self.initial_config.clone() };
 
         if let Some(undone) = self.journal.describe_undone() {
             notes.push(format!("this discards {undone}"));
@@ -261,8 +270,9 @@ impl Simulation {
 
     /// Returns the configuration with which a replay of `past` starts.
     pub(super) fn config_for(&self, past: &[Entry]) -> ClusterConfig {
-        let vnodes = past.iter().rev().find_map(Entry::vnodes).unwrap_or(self.start.vnodes);
-        ClusterConfig { vnodes, ..self.start.clone() }
+        let vnodes =
+            past.iter().rev().find_map(Entry::vnodes).unwrap_or(self.initial_config.vnodes);
+        ClusterConfig { vnodes, ..self.initial_config.clone() }
     }
 
     /// Returns the earliest time that `goto` can reach.
@@ -283,26 +293,27 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> Result<bool, ReplayError> {
         // Entries that had ended by `time` stay whole, as do all before the checkpoint.
-        let ended = past[..end].partition_point(|entry| entry.outcome.ended <= time);
-        let whole = ended.max(self.journal.checkpoint());
-        let Some(running) = past.get(whole) else { return Ok(false) };
+        let ended_count = past[..end].partition_point(|entry| entry.outcome.ended <= time);
+        let kept_count = ended_count.max(self.journal.checkpoint());
+        let Some(first_undone) = past.get(kept_count) else { return Ok(false) };
 
-        // Keep the current ring, because `time` is only valid on it.
-        let ring = past[whole..].iter().rfind(|entry| entry.vnodes().is_some());
-        let ring = ring.map(|entry| Entry { outcome: Default::default(), ..entry.clone() });
+        // Repeat the last `config vnodes`, because `time` is only valid on the current ring.
+        let last_set_vnodes = past[kept_count..].iter().rfind(|entry| entry.vnodes().is_some());
+        let set_vnodes = last_set_vnodes.map(Entry::without_outcome);
 
         // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
-        if whole < end && running.outcome.began < time {
-            let stop = Some(Stop::After(time.since(running.outcome.began)));
-            let stopped = Entry { stop, outcome: Default::default(), ..running.clone() };
-            let detour = [stopped].into_iter().chain(ring.clone());
-            match self.undo(past, whole, detour, progress) {
+        let began = first_undone.outcome.began;
+        if kept_count < end && began < time {
+            let stop = Some(Stop::After(time.since(began)));
+            let mut detour = vec![Entry { stop, ..first_undone.without_outcome() }];
+            detour.extend(set_vnodes.clone());
+            match self.undo(past, kept_count, detour, progress) {
                 Ok(()) => return Ok(true),
                 Err(ReplayError::CannotStop) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.undo(past, whole, ring, progress)?;
+        self.undo(past, kept_count, set_vnodes, progress)?;
         Ok(true)
     }
 
@@ -346,12 +357,12 @@ impl Simulation {
         }
 
         let past = self.past().map_err(refusal)?;
-        let results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
-        let config = ClusterConfig { vnodes, replicas, ..self.start.clone() };
+        let old_results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
+        let config = ClusterConfig { vnodes, replicas, ..self.initial_config.clone() };
         self.rebuild(config, self.journal.done().len(), past, progress).map_err(refusal)?;
 
         let mut differences =
-            self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
+            self.journal.past().zip(old_results).filter_map(|(entry, old)| difference(entry, old));
         let mut notes: Vec<_> = differences.by_ref().take(MAX_DIFFERENCES).collect();
         let more = differences.count();
         if more > 0 {
@@ -363,6 +374,7 @@ impl Simulation {
         Ok(notes)
     }
 
+    /// Returns the response of `back` or `goto`, given the past before that command.
     fn went_back(&mut self, earlier_past: &[Entry]) -> Response {
         if let Some(directory) = &self.directory {
             self.note(format!(
@@ -373,6 +385,7 @@ impl Simulation {
         self.travelled(Direction::Back, missing_commands(earlier_past, self.journal.past()))
     }
 
+    /// Describes the state after `commands` were undone or redone.
     fn travelled(&self, direction: Direction, commands: Vec<String>) -> Response {
         let cluster = self.cluster();
         let mut notes = Vec::new();
@@ -396,7 +409,7 @@ impl Simulation {
 
 /// Returns the indices of the entries that `back` and `redo` count, from `first` on.
 fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
-    (first..entries.len()).filter(|at| is_change(&entries[*at])).collect()
+    (first..entries.len()).filter(|index| is_change(&entries[*index])).collect()
 }
 
 fn is_change(entry: &Entry) -> bool {

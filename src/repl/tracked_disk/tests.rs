@@ -7,7 +7,7 @@ use crate::repl::snapshot::CHUNK_BYTES;
 fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {
     let below = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let disk = TrackedDisk::new(Arc::clone(&below) as Arc<dyn Disk>);
-    disk.is_on.store(true, Ordering::Release);
+    disk.is_timer_on.store(true, Ordering::Release);
     (disk, below)
 }
 
@@ -20,8 +20,8 @@ fn round_syncs_only_unsynced_files() {
     synced.append(b"abc").and_then(|()| synced.sync()).unwrap();
 
     let steps = below.steps();
-    disk.sync_written();
-    disk.sync_written();
+    disk.sync_dirty_files();
+    disk.sync_dirty_files();
     assert_eq!((below.synced("closed").unwrap(), below.steps() - steps), (3, 1));
 }
 
@@ -30,8 +30,8 @@ fn timer_that_is_off_syncs_later() {
     let (disk, below) = tracked();
     disk.create("log").unwrap().append(b"abc").unwrap();
     for (is_on, synced) in [(false, 0), (true, 3)] {
-        disk.is_on.store(is_on, Ordering::Release);
-        disk.sync_written();
+        disk.is_timer_on.store(is_on, Ordering::Release);
+        disk.sync_dirty_files();
         assert_eq!(below.synced("log").unwrap(), synced);
     }
 }
@@ -51,9 +51,9 @@ fn round_follows_renames_and_removals() {
     disk.create("note").unwrap().append(b"abc").and_then(|()| disk.remove("note")).unwrap();
 
     assert_eq!(lock(&disk.files).keys().collect::<Vec<_>>(), ["aside/log", "node10/log"]);
-    disk.sync_written();
+    disk.sync_dirty_files();
     assert_eq!(
-        (below.synced("node10/log").unwrap(), disk.has_failed.load(Ordering::Acquire)),
+        (below.synced("node10/log").unwrap(), disk.has_timer_failed.load(Ordering::Acquire)),
         (5, false)
     );
 }
@@ -64,12 +64,12 @@ fn next_sync_of_any_handle_reports_a_failed_round() {
     let (disk, below) = tracked();
     disk.create("log").unwrap().append(b"abc").unwrap();
     below.fail_syncs(SyncFault::OnceThenLie);
-    disk.sync_written();
-    assert!(disk.has_failed.load(Ordering::Acquire));
+    disk.sync_dirty_files();
+    assert!(disk.has_timer_failed.load(Ordering::Acquire));
 
     let file = disk.open("log").unwrap();
     file.append(b"def").unwrap();
-    disk.sync_written();
+    disk.sync_dirty_files();
     assert!(file.sync().is_err());
     // Recovery writes the bytes again, and must then be able to sync them.
     file.rewrite(0, b"abcdef").and_then(|()| file.sync()).unwrap();

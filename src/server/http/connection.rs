@@ -33,7 +33,8 @@ use crate::server::service::ClientConnection;
 
 /// Serves a client. No new request starts once `stopping` is true.
 ///
-/// With `is_peer`, the client must be another node, and its first request sets the flag.
+/// `is_peer` is given for a connection that is reserved for peers. The client must then be another
+/// node, and its first request sets the flag.
 pub async fn serve(
     server: HttpServer,
     socket: TcpStream,
@@ -47,6 +48,7 @@ pub async fn serve(
     let client = Client { server: &server, is_peer, connection, phase: SharedPhase::new() };
     let mut stream = TimedStream::new(&mut socket, &server.limits, &client.phase);
 
+    // Run hyper until the connection ends, or the server stops.
     let result = {
         let service = service_fn(|request| {
             // Set this outside the future: hyper may read the body before polling it.
@@ -59,7 +61,7 @@ pub async fn serve(
             biased;
             result = &mut connection => result,
             () = stop => {
-                // hyper would wait for the rest of a head.
+                // Finish the running request, but do not wait for the rest of a partial head.
                 if !matches!(*client.phase.lock(), Phase::Head(_)) {
                     connection.as_mut().graceful_shutdown();
                     _ = connection.await;
@@ -69,8 +71,22 @@ pub async fn serve(
         }
     };
 
-    let Err(error) = result else { return stream::close(socket).await };
-    let rejection = match stream.timed_out {
+    let timed_out = stream.timed_out;
+    match result {
+        Ok(()) => stream::close(socket).await,
+        Err(error) => close_after_error(&server, socket, error, timed_out).await,
+    }
+}
+
+/// Counts the error that ended a connection, and responds to it if hyper has not.
+async fn close_after_error(
+    server: &HttpServer,
+    socket: TcpStream,
+    error: hyper::Error,
+    timed_out: Option<HostileKind>,
+) {
+    let rejection = match timed_out {
+        // The client is not reading, so there is no use in responding.
         Some(HostileKind::SlowReader) => {
             *server.counters.lock().hostile.entry(HostileKind::SlowReader).or_default() += 1;
             return;
@@ -81,7 +97,7 @@ pub async fn serve(
             HttpError::malformed("the request is not valid HTTP/1.1")
         }
         None if error.is_parse() => {
-            count_invalid_head(&server, &error);
+            count_invalid_head(server, &error);
             return stream::close(socket).await;
         }
         // The client is gone.
@@ -142,34 +158,35 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
+    /// Responds to a request, and decides whether the connection stays open.
     async fn respond(&self, mut request: Request<Incoming>) -> Result<Response, Infallible> {
         let version = request.version();
-        let (mut response, keeps_alive) = if let Err(error) = head::check(&request) {
+        if let Err(error) = head::check(&request) {
             self.server.counters.count_response(None, error.status.as_u16(), error.kind);
-            (error.into_response(), false)
-        } else if !self.admit(&request) {
+            return Ok(closing(error.into_response(), version));
+        }
+        if !self.admit(&request) {
             self.server.counters.lock().refused += 1;
-            (too_many_connections(&self.server.limits).into_response(), false)
-        } else {
-            let body_length = request.body().size_hint().exact();
-            let wants_body = matches!(*request.method(), Method::PUT | Method::POST);
-            request.extensions_mut().insert(self.connection.clone());
-            let response = route(self.server, request).await?;
-            // An unread or chunked body could smuggle another request, so close the connection.
-            let is_read = wants_body && response.status().is_success() && body_length.is_some();
-            (response, version == Version::HTTP_11 && (is_read || body_length == Some(0)))
-        };
+            return Ok(closing(too_many_connections(&self.server.limits).into_response(), version));
+        }
 
-        for (name, value) in ISOLATION_HEADERS {
-            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        let body_length = request.body().size_hint().exact();
+        let takes_body = matches!(*request.method(), Method::PUT | Method::POST);
+        request.extensions_mut().insert(self.connection.clone());
+        let mut response = route(self.server, request).await?;
+
+        // An unread or chunked body could smuggle another request, so close the connection.
+        let is_body_consumed = match body_length {
+            Some(0) => true,
+            Some(_) => takes_body && response.status().is_success(),
+            None => false,
+        };
+        if !is_body_consumed || version != Version::HTTP_11 {
+            return Ok(closing(response, version));
         }
-        if keeps_alive {
-            *self.phase.lock() = Phase::Ready;
-        } else {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            // Otherwise hyper would promise an HTTP/1.0 client to keep the connection.
-            *response.version_mut() = version;
-        }
+
+        add_isolation_headers(&mut response);
+        *self.phase.lock() = Phase::Ready;
         Ok(response)
     }
 
@@ -186,19 +203,33 @@ impl Client<'_> {
     }
 }
 
+/// Completes a response after which the connection closes. `version` is that of the request.
+fn closing(mut response: Response, version: Version) -> Response {
+    add_isolation_headers(&mut response);
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    // Otherwise hyper would promise an HTTP/1.0 client to keep the connection.
+    *response.version_mut() = version;
+    response
+}
+
+fn add_isolation_headers(response: &mut Response) {
+    for (name, value) in ISOLATION_HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+}
+
 /// Runs the handler of a request, unless it is from another origin or for another node. Counts and
 /// logs the response.
 async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
-    let guarded = request::check_origin(request.method(), request.uri(), request.headers());
-    // Do not reveal the node's identity to cross-origin pages.
-    let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
-    let checked = guarded.and_then(|()| match server.identity {
-        Some(own) => identity::check(own, request.headers()),
-        None => Ok(()),
-    });
+    let mut check = request::check_origin(request.method(), request.uri(), request.headers());
+    let is_origin_allowed = check.is_ok();
+    if is_origin_allowed && let Some(identity) = server.identity {
+        check = identity::check(identity, request.headers());
+    }
+
     let method = request.method().clone();
     let uri = request.uri().clone();
-    let (route, mut response) = match checked {
+    let (route, mut response) = match check {
         Ok(()) => {
             let response = call_within_memory(server, request).await?;
             (routes::pattern(uri.path(), &response), response)
@@ -210,12 +241,13 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
     let level = if route == Some("/peer/frames") { Level::Trace } else { Level::Debug };
     log!(level, "{method} {} {}", uri.path(), response.status().as_u16());
 
-    response.headers_mut().extend(identity.iter().cloned());
-    server.counters.count_response(
-        route,
-        response.status().as_u16(),
-        response.extensions().get().copied(),
-    );
+    // Do not reveal the node's identity to cross-origin pages.
+    if is_origin_allowed {
+        response.headers_mut().extend(server.identity_headers.iter().cloned());
+    }
+
+    let hostile_kind = response.extensions().get::<HostileKind>().copied();
+    server.counters.count_response(route, response.status().as_u16(), hostile_kind);
     Ok(response)
 }
 
@@ -225,35 +257,35 @@ async fn call_within_memory(
     server: &HttpServer,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
-    let (memory, max_body) =
-        if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
-            (&server.peer_memory, MAX_PEER_BODY)
-        } else if request.uri().path() == "/txn" {
-            (&server.client_memory, MAX_TRANSACTION_BODY)
-        } else {
-            (&server.client_memory, server.limits.max_value)
-        };
-    let refusal = || {
-        HttpError::busy("other request bodies are using all available memory", "try again")
-            .into_response()
+    let path = request.uri().path();
+    let (memory, max_body) = if path.starts_with("/peer/") && server.identity.is_some() {
+        (&server.peer_memory, MAX_PEER_BODY)
+    } else if path == "/txn" {
+        (&server.client_memory, MAX_TRANSACTION_BODY)
+    } else {
+        (&server.client_memory, server.limits.max_value)
     };
 
-    // A chunked body may become as long as the handler allows.
-    let announced =
-        request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
-    let body_length = announced.map_or(max_body, |length| length.min(max_body));
+    // Reserve memory for the request body. A chunked one may become as long as the handler allows.
+    let body_length = match request.body().size_hint().exact() {
+        Some(length) => usize::try_from(length).unwrap_or(usize::MAX).min(max_body),
+        None => max_body,
+    };
     let reserved = if body_length > SMALL_BODY { body_length } else { 0 };
-    let Some(_body_permit) = memory.reserve(reserved) else { return Ok(refusal()) };
+    let Some(_body_permit) = memory.reserve(reserved) else { return Ok(out_of_memory()) };
 
     let is_read = request.method() == Method::GET;
     let response = server.router.clone().call(request).await?;
+
+    // Reserve memory for a large response. Only a read can still be refused now, because it has
+    // changed nothing.
     let length = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    // Only a read can still be refused now, because it has changed nothing.
     if !is_read || length <= SMALL_BODY {
         return Ok(response);
     }
+    let Some(permit) = memory.reserve(length) else { return Ok(out_of_memory()) };
 
-    let Some(permit) = memory.reserve(length) else { return Ok(refusal()) };
+    // Attach the reservation to the body, so that it lasts until the body is sent.
     let (parts, body) = response.into_parts();
     // A body of known length is in memory already, so this neither waits nor copies.
     let Ok(body) = body.collect().await else {
@@ -261,6 +293,11 @@ async fn call_within_memory(
     };
     let body = Bytes::from_owner(ReservedBytes { bytes: body.to_bytes(), _permit: permit });
     Ok(Response::from_parts(parts, Body::from(body)))
+}
+
+fn out_of_memory() -> Response {
+    HttpError::busy("other request bodies are using all available memory", "try again")
+        .into_response()
 }
 
 /// The body of a response, which keeps its part of the memory budget until hyper has sent and

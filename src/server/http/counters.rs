@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kvsim_core::types::named_enum;
 
-use crate::server::prometheus::{family, figure};
+use crate::server::prometheus::{family, metric};
 
 named_enum! {
     /// The reason why a request was rejected, or its connection cut, before it reached the service.
@@ -71,26 +71,29 @@ impl HttpCounters {
     /// Returns the counters in the Prometheus text format, in a stable order.
     pub fn text(&self) -> String {
         let HttpCounts { requests, hostile, refused } = &*self.lock();
-        let answered = requests.iter().flat_map(|(route, by_status)| {
-            by_status.iter().map(move |(status, count)| {
-                (format!("{{route=\"{route}\",status=\"{status}\"}}"), *count)
-            })
-        });
-        let sample = |kind: HostileKind| {
-            (format!("{{kind=\"{}\"}}", kind.name()), *hostile.get(&kind).unwrap_or(&0))
-        };
-        let hostile = HostileKind::ALL.map(sample);
 
-        family("http_requests_total", "Requests answered, by route and status.", answered)
-            + &family(
-                "http_hostile_requests_total",
-                "Requests refused or cut off, by kind.",
-                hostile,
-            )
-            + &figure(
+        let mut by_route = Vec::new();
+        for (route, by_status) in requests {
+            for (status, count) in by_status {
+                by_route.push((format!(r#"{{route="{route}",status="{status}"}}"#), *count));
+            }
+        }
+
+        // Every kind gets a sample, even one that has not occurred.
+        let by_kind = HostileKind::ALL.map(|kind| {
+            let count = hostile.get(&kind).copied().unwrap_or(0);
+            (format!(r#"{{kind="{}"}}"#, kind.name()), count)
+        });
+
+        [
+            family("http_requests_total", "Requests answered, by route and status.", by_route),
+            family("http_hostile_requests_total", "Requests refused or cut off, by kind.", by_kind),
+            metric(
                 "http_connections_refused_total",
                 "Connections refused because of the connection limit.",
                 *refused,
-            )
+            ),
+        ]
+        .concat()
     }
 }

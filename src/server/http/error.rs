@@ -98,15 +98,7 @@ impl HttpError {
     fn body(&self) -> Vec<u8> {
         json::line(&encode(&ErrorReply::new(&self.error)))
     }
-}
 
-impl From<Error> for HttpError {
-    fn from(error: Error) -> HttpError {
-        HttpError::with_hints(&error, &Hints::NODE)
-    }
-}
-
-impl HttpError {
     /// Returns the response to an error of the node, with the status that suits its code.
     pub fn with_hints(error: &Error, hints: &Hints) -> HttpError {
         let status = match error.code() {
@@ -131,6 +123,12 @@ impl HttpError {
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         HttpError::new(status, hints.diagnose(error))
+    }
+}
+
+impl From<Error> for HttpError {
+    fn from(error: Error) -> HttpError {
+        HttpError::with_hints(&error, &Hints::NODE)
     }
 }
 

@@ -6,7 +6,7 @@ use super::error::HttpError;
 use crate::engine::live::identity::{CLUSTER, Identity, NODE};
 
 /// Rejects a request that is for another node.
-pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
+pub(super) fn check(identity: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
     match Identity::from_headers(headers) {
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
             let remedy =
@@ -16,8 +16,8 @@ pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError>
                 remedy,
             ))
         }
-        Some(wanted) if !own.matches(wanted) => {
-            let what = format!("this is {own}, but the request is for {wanted}");
+        Some(target) if !identity.matches(target) => {
+            let what = format!("this is {identity}, but the request is for {target}");
             let remedy = "look up the node's address with `GET /members` on another node";
             Err(HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, remedy))
         }

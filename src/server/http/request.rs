@@ -5,7 +5,7 @@ use std::io;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{HOST, IF_MATCH, IF_NONE_MATCH, ORIGIN};
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use kvsim_core::types::{CacheMode, Condition, Duration, Key, LimitError, Version};
 use kvsim_sim::api::{Error, RequestOptions};
@@ -29,28 +29,26 @@ pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(
 /// Returns true for a request from a program, the address bar, or this server's own page. A
 /// different port is a different origin.
 fn is_own_origin(headers: &HeaderMap) -> bool {
-    let is_own = |origin: &[u8]| {
-        headers
-            .get(HOST)
-            .is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()))
-    };
-    let names_own = headers.get_all(ORIGIN).iter().all(|origin| is_own(origin.as_bytes()));
-    // A browser sends no `Origin` for a script, an image or a frame.
-    names_own
-        && headers
-            .get_all("sec-fetch-site")
-            .iter()
-            .all(|site| site == "same-origin" || site == "none")
+    // Any `Origin` must be this server, as named by `Host`.
+    for origin in headers.get_all(ORIGIN) {
+        let Some(host) = headers.get(HOST) else { return false };
+        if origin.as_bytes().strip_prefix(b"http://") != Some(host.as_bytes()) {
+            return false;
+        }
+    }
+
+    // A browser sends no `Origin` for a script, an image or a frame, but it does send this header.
+    headers.get_all("sec-fetch-site").iter().all(|site| site == "same-origin" || site == "none")
 }
 
 /// Decodes `%XX` escapes. Unlike `percent_encoding`, it rejects a `%` that begins no escape.
-pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    if !text.split('%').skip(1).all(is_escape) {
-        return Err(HttpError::bad_request(
-            "the percent-encoding is invalid",
-            "write `%25` for a literal `%`",
-        ));
+fn percent_decode(text: &str) -> Result<Vec<u8>, HttpError> {
+    for after_percent in text.split('%').skip(1) {
+        let digits = after_percent.as_bytes().get(..2);
+        if !digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)) {
+            let remedy = "write `%25` for a literal `%`";
+            return Err(HttpError::bad_request("the percent-encoding is invalid", remedy));
+        }
     }
     Ok(percent_encoding::percent_decode_str(text).collect())
 }
@@ -58,12 +56,12 @@ pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
 /// Returns the key in a path under `/kv/`.
 pub fn key(uri: &Uri) -> Result<Key, HttpError> {
     let raw = uri.path().strip_prefix("/kv/").unwrap_or_default();
-    Ok(Key::new(decoded(raw)?).map_err(Error::Limit)?)
+    Ok(Key::new(percent_decode(raw)?).map_err(Error::Limit)?)
 }
 
 /// Decodes the name of a node in a path.
 pub fn label(part: &str) -> Result<String, HttpError> {
-    String::from_utf8(decoded(part)?).map_err(|_| {
+    String::from_utf8(percent_decode(part)?).map_err(|_| {
         HttpError::bad_request("the node's name is not UTF-8", "`GET /members` lists the names")
     })
 }
@@ -88,23 +86,22 @@ impl Parameters {
         // escapes pass through it unchanged, and are decoded to bytes below.
         let query = uri.query().unwrap_or_default().replace('%', "%25");
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-            let name = decoded(&name)?;
+            let name = percent_decode(&name)?;
             let Some(&name) = known.iter().find(|known| known.as_bytes() == name) else {
                 let what = format!("unknown parameter '{}'", escape::abbreviated(&name));
-                return Err(HttpError::bad_request(&what, &allowed(known)));
+                return Err(HttpError::bad_request(&what, &unknown_parameter_hint(known)));
             };
             if seen.contains(&name) {
-                return Err(HttpError::bad_request(
-                    &format!("the parameter `{name}` is given twice"),
-                    "give it once",
-                ));
+                let what = format!("the parameter `{name}` is given twice");
+                return Err(HttpError::bad_request(&what, "give it once"));
             }
             seen.push(name);
-            parameters.set(name, &decoded(&value)?)?;
+            parameters.set(name, &percent_decode(&value)?)?;
         }
         Ok(parameters)
     }
 
+    /// Parses the value of the parameter `name`.
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
         // Only `after` may be binary. Elsewhere, invalid UTF-8 becomes an empty string, which is
         // rejected.
@@ -116,21 +113,22 @@ impl Parameters {
 
         let duration = units::duration(text).filter(|time| *time > Duration::ZERO);
         match name {
-            "consistency" => {
-                self.options.level =
-                    Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
-            }
+            "consistency" => match grammar::level(text) {
+                Some(level) => self.options.level = Some(level),
+                None => return Err(invalid(ArgKind::Level.name())),
+            },
             "timeout" => match duration {
                 Some(timeout) if timeout <= MAX_TIMEOUT => self.timeout = Some(timeout),
-                _ => return Err(invalid(TIMEOUTS)),
+                _ => return Err(invalid(VALID_TIMEOUTS)),
             },
-            "ttl" => {
-                self.options.ttl =
-                    Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?.into())
-            }
-            "increment" => {
-                self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?)
-            }
+            "ttl" => match duration {
+                Some(ttl) => self.options.ttl = Some(ttl.into()),
+                None => return Err(invalid(ArgKind::Lifetime.name())),
+            },
+            "increment" => match text.parse() {
+                Ok(by) => self.increment = Some(by),
+                Err(_) => return Err(invalid(ArgKind::Integer.name())),
+            },
             "cache" => {
                 self.options.cache = match text {
                     "fill" => CacheMode::Fill,
@@ -150,13 +148,13 @@ impl Parameters {
     }
 }
 
-const TIMEOUTS: &str = "a positive duration of at most `1h`, such as `10ms` or `5s`";
+const VALID_TIMEOUTS: &str = "a positive duration of at most `1h`, such as `10ms` or `5s`";
 /// The longest timeout, the same as for the flag.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The maximum number of keys per page.
 const MAX_KEYS: usize = 10_000;
 
-fn allowed(known: &[&str]) -> String {
+fn unknown_parameter_hint(known: &[&str]) -> String {
     if known.is_empty() {
         "omit it".to_owned()
     } else {
@@ -176,40 +174,41 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
 /// # Errors
 /// The request has a condition that cannot be checked. Writing without it could destroy a value.
 pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
-    let tags = |name| -> Vec<&[u8]> {
-        let lists = headers.get_all(name).into_iter();
-        lists
-            .flat_map(|list| list.as_bytes().split(|byte| *byte == b','))
-            .map(<[u8]>::trim_ascii)
-            .collect()
-    };
-    Ok(Some(match (&tags(IF_MATCH)[..], &tags(IF_NONE_MATCH)[..]) {
-        ([], []) => return Ok(None),
-        ([], [b"*"]) => Condition::Absent,
-        ([b"*"], []) => Condition::Present,
+    let if_match = entity_tags(headers, IF_MATCH);
+    let if_none_match = entity_tags(headers, IF_NONE_MATCH);
+    match (if_match.as_slice(), if_none_match.as_slice()) {
+        ([], []) => Ok(None),
+        ([], [b"*"]) => Ok(Some(Condition::Absent)),
+        ([b"*"], []) => Ok(Some(Condition::Present)),
+        // `If-Match` with a single tag in double quotes. An unparsable one matches no version.
         ([[b'"', tag @ .., b'"']], []) => {
-            // An unparsable ETag matches no version.
             let version = str::from_utf8(tag).ok().and_then(|tag| tag.parse().ok());
-            Condition::Version(version.unwrap_or(Version::MAX))
+            Ok(Some(Condition::Version(version.unwrap_or(Version::MAX))))
         }
         _ => {
             let remedy = "send `If-Match: *`, `If-Match` with one ETag in double quotes, or \
                  `If-None-Match: *`";
-            return Err(HttpError::bad_request(
-                "this precondition is not supported for writes",
-                remedy,
-            ));
+            Err(HttpError::bad_request("this precondition is not supported for writes", remedy))
         }
-    }))
+    }
+}
+
+/// Returns the comma-separated tags in all headers called `name`.
+fn entity_tags(headers: &HeaderMap, name: HeaderName) -> Vec<&[u8]> {
+    let mut tags = Vec::new();
+    for list in headers.get_all(name) {
+        tags.extend(list.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii));
+    }
+    tags
 }
 
 /// Reads a value of at most `max` bytes.
 pub async fn value(
     body: Body,
     max: usize,
-    within: std::time::Duration,
+    timeout: std::time::Duration,
 ) -> Result<Vec<u8>, HttpError> {
-    limited_body(body, max, within, |announced| {
+    limited_body(body, max, timeout, |announced| {
         let too_large = LimitError::Value { len: announced.unwrap_or_default(), max };
         let mut error = Hints::NODE.diagnose(&too_large.into());
         if announced.is_none() {
@@ -222,8 +221,8 @@ pub async fn value(
 }
 
 /// Reads the JSON of a transaction.
-pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
-    limited_body(body, MAX_TRANSACTION_BODY, within, |announced| {
+pub async fn transaction(body: Body, timeout: std::time::Duration) -> Result<Vec<u8>, HttpError> {
+    limited_body(body, MAX_TRANSACTION_BODY, timeout, |announced| {
         let mut error = Hints::NODE.diagnose(&body_too_large(announced.unwrap_or_default()).into());
         if announced.is_none() {
             error.message = format!(
@@ -239,9 +238,9 @@ pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<
 pub async fn body(
     body: Body,
     max: usize,
-    within: std::time::Duration,
+    timeout: std::time::Duration,
 ) -> Result<Vec<u8>, HttpError> {
-    limited_body(body, max, within, |_| {
+    limited_body(body, max, timeout, |_| {
         let what = format!("the request body exceeds {max} bytes");
         HttpError::hostile(HostileKind::TooLarge, &what)
     })
@@ -256,7 +255,7 @@ pub async fn body(
 async fn limited_body(
     mut body: Body,
     max: usize,
-    within: std::time::Duration,
+    timeout: std::time::Duration,
     too_large: impl Fn(Option<usize>) -> HttpError,
 ) -> Result<Vec<u8>, HttpError> {
     let too_large = |length| too_large(length).with_kind(HostileKind::TooLarge);
@@ -268,7 +267,7 @@ async fn limited_body(
     let reading = async {
         let mut bytes = Vec::new();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(broken)?;
+            let frame = frame.map_err(body_error)?;
             let Ok(data) = frame.into_data() else { continue };
             // A chunked body announces no length, so the limit is checked again as the bytes
             // arrive.
@@ -280,19 +279,24 @@ async fn limited_body(
         Ok(bytes)
     };
 
-    let late = |_| HttpError::hostile(HostileKind::SlowBody, "timed out reading the request body");
-    tokio::time::timeout(within, reading).await.map_err(late)?
+    match tokio::time::timeout(timeout, reading).await {
+        Ok(result) => result,
+        Err(_) => {
+            Err(HttpError::hostile(HostileKind::SlowBody, "timed out reading the request body"))
+        }
+    }
 }
 
 /// Returns the error for a body that ends early, or whose chunks are malformed.
-fn broken(error: axum::Error) -> HttpError {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    let mut kinds =
-        causes.filter_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
-    let is_truncated = kinds.any(|kind| kind == io::ErrorKind::UnexpectedEof);
-    if is_truncated {
-        HttpError::truncated()
-    } else {
-        HttpError::malformed("the request body does not match its headers")
+fn body_error(error: axum::Error) -> HttpError {
+    let mut source = error.source();
+    while let Some(cause) = source {
+        if let Some(cause) = cause.downcast_ref::<io::Error>()
+            && cause.kind() == io::ErrorKind::UnexpectedEof
+        {
+            return HttpError::truncated();
+        }
+        source = cause.source();
     }
+    HttpError::malformed("the request body does not match its headers")
 }

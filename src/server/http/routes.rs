@@ -66,10 +66,7 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/kv/{*key}", key)
         .route("/", get(async || ui::page(html(&PageData::Watch).into())))
         .route("/updates", get(updates))
-        .route(
-            "/layer",
-            post(async |app: App<S>, body| ui::layer(&app.service.snapshot().await?, body).await),
-        )
+        .route("/layer", post(layer))
         .route("/status", get(async |app: App<S>, uri| page(uri, app.service.status()).await))
         .route("/ring", get(async |app: App<S>, uri| page(uri, app.service.ring()).await))
         .route("/members", get(async |app: App<S>, uri| page(uri, app.service.members()).await))
@@ -82,9 +79,10 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
         .route("/peer/frames", post(frames))
-        .route("/peer/join", post(admit))
+        .route("/peer/join", post(rpc))
 }
 
+/// Responds with a key's value, unless it is missing or the client has this version already.
 async fn read<S: Service>(
     app: App<S>,
     client: Client,
@@ -97,24 +95,28 @@ async fn read<S: Service>(
     let read = app.service.request(request, query.timeout, client.0).await?.into_read();
 
     let quorum = Quorum { replicas: read.replicas, acks: read.acks, needed: read.needed }.headers();
-    let Some((value, version)) = read.value.zip(read.version) else {
+    let (Some(value), Some(version)) = (read.value, read.version) else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
-        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what)))
-            .into_response());
+        let error = HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what));
+        return Ok((quorum, error).into_response());
     };
 
     let etag = etag(version);
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
-    let expires = read
-        .expires
-        .zip(read.ttl)
-        .map(|(time, ttl)| [(EXPIRES, time.0), (TTL, Duration::from(ttl).as_micros())]);
+
+    let expiry_headers = match (read.expires, read.ttl) {
+        (Some(time), Some(ttl)) => {
+            Some([(EXPIRES, time.0), (TTL, Duration::from(ttl).as_micros())])
+        }
+        _ => None,
+    };
     // Bytes are sent as application/octet-stream.
-    Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
+    Ok((quorum, [(ETAG, etag)], expiry_headers, Bytes::from_owner(value)).into_response())
 }
 
+/// Writes a key: a plain put, a conditional put, or an increment.
 async fn write<S: Service>(
     app: App<S>,
     client: Client,
@@ -141,14 +143,14 @@ async fn write<S: Service>(
             ));
         }
     };
-    let written =
-        write_key(&app, KeyRequest { key, action, options: query.options }, query.timeout, client)
-            .await?;
-    let sum = query
-        .increment
-        .and(written.value.as_deref())
-        .map(|sum| String::from_utf8_lossy(sum).into_owned());
-    Ok(acknowledged(sum, None, written))
+    let request = KeyRequest { key, action, options: query.options };
+    let report = write_key(&app, request, query.timeout, client).await?;
+
+    let sum = match &report.value {
+        Some(sum) if query.increment.is_some() => Some(String::from_utf8_lossy(sum).into_owned()),
+        _ => None,
+    };
+    Ok(write_response(report, sum, None))
 }
 
 async fn transaction<S: Service>(
@@ -158,7 +160,8 @@ async fn transaction<S: Service>(
     body: Body,
 ) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
-    let transaction = decode_request(&request::transaction(body, app.limits.body).await?)?;
+    let body = request::transaction(body, app.limits.body).await?;
+    let transaction = decode_request(&body)?;
     transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
 
     let reads = transaction.reads.clone();
@@ -166,6 +169,7 @@ async fn transaction<S: Service>(
         Some(request) => {
             app.service.request(request, query.timeout, client.0).await?.into_committed().values
         }
+        // The transaction has no keys.
         None => Vec::new(),
     };
     Ok(json(&encode_response(&reads, &values)))
@@ -183,10 +187,12 @@ async fn delete_key<S: Service>(
         None => KeyAction::Delete,
     };
     let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
-    let deleted = write_key(&app, request, query.timeout, client).await?;
-    Ok(acknowledged(None, Some(deleted.existed), deleted))
+    let report = write_key(&app, request, query.timeout, client).await?;
+    let existed = report.existed;
+    Ok(write_response(report, None, Some(existed)))
 }
 
+/// Runs a write or a delete. An error gets the hints that suit its kind of change.
 async fn write_key<S: Service>(
     app: &App<S>,
     request: KeyRequest,
@@ -199,6 +205,7 @@ async fn write_key<S: Service>(
     result.map(OpReport::into_written).map_err(|error| HttpError::with_hints(&error, &hints))
 }
 
+/// Responds with a status page as JSON.
 async fn page(
     uri: Uri,
     page: impl Future<Output = Result<impl Serialize, Error>>,
@@ -211,20 +218,24 @@ async fn page(
 /// second.
 async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
-    Ok(ui::event_stream(format!("retry: 1000\n{}", state.update(&LiveState::default())).into()))
+    let update = state.update(&LiveState::default());
+    Ok(ui::event_stream(format!("retry: 1000\n{update}").into()))
 }
 
+async fn layer<S: Service>(app: App<S>, body: Body) -> Result<Response, HttpError> {
+    ui::layer(&app.service.snapshot().await?, body).await
+}
+
+/// Removes the nodes that the path names, separated by commas.
 async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
-    let names = part.strip_suffix("/remove").unwrap_or(part);
+    let list = part.strip_suffix("/remove").unwrap_or(part);
     // Split before decoding, so that an encoded comma is not a separator.
-    let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
-    Ok(json(
-        &app.service
-            .change(AdminCommand::RemoveNodes { labels, force: query.force }, client.0)
-            .await?,
-    ))
+    let labels = list.split(',').map(request::label).collect::<Result<_, _>>()?;
+
+    let command = AdminCommand::RemoveNodes { labels, force: query.force };
+    Ok(json(&app.service.change(command, client.0).await?))
 }
 
 /// Returns the report, with 503 if nodes were skipped, because scripts check only the status.
@@ -232,7 +243,7 @@ async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     Parameters::parse(&uri, &[])?;
     let mut report = match app.service.change(AdminCommand::Repair, client.0).await? {
         RpcResponse::Repaired(report) if !report.left_out.is_empty() => report,
-        complete => return Ok(json(&complete)),
+        response => return Ok(json(&response)),
     };
 
     let message = format!(
@@ -241,7 +252,7 @@ async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     );
     let skipped = Diagnostic::new(ErrorCode::NodeState, message)
         .hint("bring all nodes back, then repair again");
-    // The other nodes have been repaired.
+    // The error must not say that nothing was changed, because the other nodes were repaired.
     let mut error = ErrorReply::new(&Diagnostic { is_indeterminate: true, ..skipped });
     error.command = None;
     report.error = Some(error);
@@ -255,18 +266,18 @@ async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Resp
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["after", "limit"])?;
-    let (listed, more) =
-        app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
-    Ok(([(CONTENT_TYPE, JSON)], json::line(&encode(&KeysPage::new(&listed, more)))).into_response())
+    let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
+    let (keys, more) = app.service.keys(query.after, limit).await?;
+    let body = json::line(&encode(&KeysPage::new(&keys, more)));
+    Ok(([(CONTENT_TYPE, JSON)], body).into_response())
 }
 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    // Load balancers and scripts expect this status, whatever the reason.
-    let unavailable = |error: Error| {
-        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Hints::NODE.diagnose(&error))
-    };
-    app.service.health().await.map_err(unavailable)?;
+    if let Err(error) = app.service.health().await {
+        // Load balancers and scripts expect this status, whatever the reason.
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Hints::NODE.diagnose(&error)));
+    }
     Ok("ok\n".into_response())
 }
 
@@ -280,6 +291,7 @@ async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpErro
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
+/// Takes a batch of frames from a peer.
 async fn frames<S: Service>(
     app: App<S>,
     uri: Uri,
@@ -304,15 +316,16 @@ async fn frames<S: Service>(
     ))
 }
 
-async fn admit<S: Service>(
+/// Answers a peer's RPC, such as a join.
+async fn rpc<S: Service>(
     app: App<S>,
     client: Client,
     uri: Uri,
     body: Body,
 ) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    let joiner = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
-    let response = app.service.admit(joiner, client.0).await?;
+    let request = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
+    let response = app.service.receive_rpc(request, client.0).await?;
     Ok(([(CONTENT_TYPE, "application/octet-stream")], response).into_response())
 }
 
@@ -348,8 +361,10 @@ fn etag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(sum: Option<String>, existed: Option<bool>, write: WriteReport) -> Response {
-    let WriteReport { replicas, acks, needed, version, .. } = write;
+/// Returns the response to a write. An increment reports its `sum`, and a delete whether the key
+/// `existed`.
+fn write_response(report: WriteReport, sum: Option<String>, existed: Option<bool>) -> Response {
+    let WriteReport { replicas, acks, needed, version, .. } = report;
     let body =
         json::line(&encode(&WriteReply { value: sum, existed, version: version.to_string() }));
     let quorum = Quorum { replicas, acks, needed }.headers();

@@ -99,8 +99,9 @@ impl hyper::rt::Read for TimedStream<'_> {
             *phase = Phase::Idle(Instant::now() + stream.limits.idle);
         }
 
-        let room = buf.remaining().min(READ_BYTES);
-        let mut received = ReadBuf::new(&mut stream.received[..room]);
+        // Pass on the bytes that have arrived.
+        let length = buf.remaining().min(READ_BYTES);
+        let mut received = ReadBuf::new(&mut stream.received[..length]);
         if Pin::new(&mut *stream.socket).poll_read(cx, &mut received)?.is_ready() {
             buf.put_slice(received.filled());
             // Only the first bytes set the deadline, so sending a byte now and then does not extend
@@ -111,6 +112,7 @@ impl hyper::rt::Read for TimedStream<'_> {
             return Poll::Ready(Ok(()));
         }
 
+        // There are none. Wait for them, until the deadline if this phase has one.
         let (Phase::Idle(deadline) | Phase::Head(deadline)) = *phase else { return Poll::Pending };
         if stream.read_timer.deadline() != deadline {
             stream.read_timer.as_mut().reset(deadline);
@@ -159,8 +161,8 @@ impl hyper::rt::Write for TimedStream<'_> {
 }
 
 /// Sends an error response without hyper, and closes the connection.
-pub async fn reject(mut socket: TcpStream, error: &HttpError, within: Duration) {
-    if let Ok(Ok(())) = timeout(within, socket.write_all(&error.encode())).await {
+pub async fn reject(mut socket: TcpStream, error: &HttpError, write_timeout: Duration) {
+    if let Ok(Ok(())) = timeout(write_timeout, socket.write_all(&error.encode())).await {
         close(socket).await;
     }
 }

@@ -18,7 +18,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{future, io, slice};
 
@@ -118,19 +118,28 @@ pub struct UiServer {
 
 type Ui = State<Arc<UiState>>;
 
+/// The state that the handlers share with the session.
 struct UiState {
     /// `token=` and the secret.
     query: String,
     html: Bytes,
     inputs: SyncSender<PageInput>,
+    /// The lines that were refused since the last one that reached the session.
     refused: Mutex<Option<RefusedLines>>,
-    /// The state, with its sequence number.
-    state: watch::Sender<(u64, Arc<LiveState>)>,
+    published: watch::Sender<PublishedState>,
     complete: Completer,
     interrupt: Arc<AtomicBool>,
     /// True from the start of an input until the state after it is published.
     is_running: AtomicBool,
     is_ending: AtomicBool,
+}
+
+/// The session's latest state.
+#[derive(Clone, Default)]
+struct PublishedState {
+    /// Counts the states published so far.
+    sequence: u64,
+    state: Arc<LiveState>,
 }
 
 impl UiServer {
@@ -157,39 +166,15 @@ impl UiServer {
             html: html.into(),
             inputs: sender,
             refused: Mutex::default(),
-            state: watch::Sender::default(),
+            published: watch::Sender::default(),
             complete,
             interrupt,
             is_running: AtomicBool::new(false),
             is_ending: AtomicBool::new(false),
         });
 
-        let router = Router::new()
-            .route("/", get(async |ui: Ui| page(ui.html.clone())))
-            .route("/updates", get(updates))
-            .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await)))
-            .route("/speed", post(speed))
-            .route(
-                "/continue",
-                post(async |ui: Ui, body| ui.send(PageInput::Continue(parse(body).await?))),
-            )
-            .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
-            .route(
-                "/replay",
-                post(async |ui: Ui, body| ui.send(PageInput::Replay(other_ring(body).await?))),
-            )
-            .route("/preview", post(preview))
-            .route(
-                "/layer",
-                post(async |ui: Ui, body| layer(&ui.present().1.recording, body).await),
-            )
-            .route("/save", post(save))
-            .route("/complete", post(completions))
-            .route("/stop", post(async |ui: Ui| ui.stop()))
-            .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
-            .with_state(Arc::clone(&shared));
-        let server =
-            HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
+        let limits = HttpLimits::default().within_system();
+        let server = HttpServer::with_router(router(&shared), limits, Arc::default());
         runtime.spawn(async move { server.serve(listener, future::pending()).await });
 
         let ui = Arc::clone(&shared);
@@ -215,9 +200,10 @@ impl UiServer {
     pub fn publish(&self, state: LiveState) {
         // Clear this first, so that every `running` event is followed by a state.
         self.shared.is_running.store(false, Ordering::Relaxed);
-        self.shared
-            .state
-            .send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
+        self.shared.published.send_modify(|published| {
+            published.sequence += 1;
+            published.state = Arc::new(state);
+        });
     }
 
     /// Returns true after a termination signal.
@@ -227,6 +213,7 @@ impl UiServer {
 }
 
 impl UiState {
+    /// Ends the session after a termination signal. Never returns.
     async fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
         // Keep interrupting, because each new command clears the flag.
@@ -236,43 +223,43 @@ impl UiState {
         }
     }
 
+    /// Passes an input to the session, unless its queue is full.
     fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
-        let busy = |_| {
-            HttpError::busy(
-                "too many commands are queued",
-                "wait for the running command, or stop it",
-            )
-        };
-        self.inputs.try_send(input).map_err(busy)?;
+        if self.inputs.try_send(input).is_err() {
+            let remedy = "wait for the running command, or stop it";
+            return Err(HttpError::busy("too many commands are queued", remedy));
+        }
         Ok(StatusCode::NO_CONTENT)
     }
 
     /// Passes a line to the session. If it is refused, the session learns that with the next line.
     fn send_line(&self, line: Result<Vec<u8>, HttpError>) -> Result<StatusCode, HttpError> {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
-        let (text, code) = match &line {
-            Ok(line) => (String::from_utf8_lossy(line).into_owned(), ErrorCode::Unavailable),
-            Err(_) => ("an incomplete line".to_owned(), ErrorCode::Usage),
+        let (error, code, mut text) = match line {
+            Ok(line) => {
+                let text = String::from_utf8_lossy(&line).into_owned();
+                let result = self.send(PageInput::Line { line, refused: refused.clone() });
+                let Err(error) = result else {
+                    *refused = None;
+                    return Ok(StatusCode::NO_CONTENT);
+                };
+                (error, ErrorCode::Unavailable, text)
+            }
+            Err(error) => (error, ErrorCode::Usage, "an incomplete line".to_owned()),
         };
-        let sent =
-            line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
-        if sent.is_ok() {
-            *refused = None;
-            return sent;
-        }
 
-        // Keep the earlier refused lines too, because they may have had a `begin`.
-        let all = match refused.take() {
-            Some(earlier) => earlier.text + "\n" + &text,
-            None => text,
-        };
-        let start = all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES));
-        *refused = Some(RefusedLines { text: all[start..].to_owned(), code });
-        sent
+        // Keep the earlier refused lines too, because they may have had a `begin`. If the text gets
+        // too long, keep its end.
+        if let Some(earlier) = refused.take() {
+            text = format!("{}\n{text}", earlier.text);
+        }
+        let start = text.ceil_char_boundary(text.len().saturating_sub(MAX_LINE_BYTES));
+        *refused = Some(RefusedLines { text: text[start..].to_owned(), code });
+        Err(error)
     }
 
-    fn present(&self) -> (u64, Arc<LiveState>) {
-        self.state.borrow().clone()
+    fn latest(&self) -> PublishedState {
+        self.published.borrow().clone()
     }
 
     /// Returns the server-sent event for a page that is up to date.
@@ -286,25 +273,48 @@ impl UiState {
     }
 }
 
+/// Returns the routes, all of which need the token.
+fn router(state: &Arc<UiState>) -> Router {
+    Router::new()
+        .route("/", get(async |ui: Ui| page(ui.html.clone())))
+        .route("/updates", get(updates))
+        .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await)))
+        .route("/speed", post(speed))
+        .route("/continue", post(continue_from))
+        .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
+        .route("/replay", post(replay))
+        .route("/preview", post(preview))
+        .route("/layer", post(async |ui: Ui, body| layer(&ui.latest().state.recording, body).await))
+        .route("/save", post(save))
+        .route("/complete", post(completions))
+        .route("/stop", post(async |ui: Ui| ui.stop()))
+        .layer(middleware::from_fn_with_state(Arc::clone(state), authorize))
+        .with_state(Arc::clone(state))
+}
+
+/// Passes a request on only if its query is the token.
 async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
-    // Compare in constant time, so that timing does not leak the token.
-    let difference =
-        query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
-    if query.len() != ui.query.len() || difference != 0 {
-        // People open `/`, so respond with HTML instead of JSON.
-        if request.uri().path() == "/" {
-            return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes())))
-                .into_response());
-        }
-        let remedy = "open the full URL that `kvsim ui` printed";
-        return Err(HttpError::usage(
-            StatusCode::FORBIDDEN,
-            "the token is missing or wrong",
-            remedy,
-        ));
+    if constant_time_eq(query, &ui.query) {
+        return Ok(next.run(request).await);
     }
-    Ok(next.run(request).await)
+
+    // People open `/`, so respond with HTML instead of JSON.
+    if request.uri().path() == "/" {
+        let html = Bytes::from_static(NO_TOKEN_PAGE.as_bytes());
+        return Ok((StatusCode::FORBIDDEN, page(html)).into_response());
+    }
+    let remedy = "open the full URL that `kvsim ui` printed";
+    Err(HttpError::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy))
+}
+
+/// Compares without stopping at the first difference, so that timing does not leak the token.
+fn constant_time_eq(left: &str, right: &str) -> bool {
+    let mut difference = 0;
+    for (left_byte, right_byte) in left.bytes().zip(right.bytes()) {
+        difference |= left_byte ^ right_byte;
+    }
+    left.len() == right.len() && difference == 0
 }
 
 /// Responds with the page.
@@ -321,63 +331,86 @@ pub(super) fn event_stream(body: Body) -> Response {
 /// recording.
 pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response, HttpError> {
     let name = read(body).await?;
-    Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name))))
-        .into_response())
+    let layer = layers::draw(recording, &String::from_utf8_lossy(&name));
+    Ok(json_response(json(&layer)))
 }
 
+/// Responds with the session as a standalone page.
 async fn save(ui: Ui) -> Result<Response, HttpError> {
-    let (_, state) = ui.present();
+    let state = ui.latest().state;
     // Rendering is slow, so keep it off the server's only worker thread.
-    let html = tokio::task::spawn_blocking(move || {
-        html(&PageData::saved(slice::from_ref(&state.recording)))
-    })
-    .await;
-    let html = html.map_err(|_| HttpError::busy("the file could not be created", "try again"))?;
-    Ok(page(html.into()))
+    let render = move || html(&PageData::saved(slice::from_ref(&state.recording)));
+    match tokio::task::spawn_blocking(render).await {
+        Ok(html) => Ok(page(html.into())),
+        Err(_) => Err(HttpError::busy("the file could not be created", "try again")),
+    }
 }
 
+async fn continue_from(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
+    ui.send(PageInput::Continue(parse(body).await?))
+}
+
+async fn replay(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
+    ui.send(PageInput::Replay(parse_ring(body).await?))
+}
+
+/// Responds with the session's drawing of another ring, or with `null` if it sends none.
 async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {
-    let (reply, preview) = oneshot::channel();
-    ui.send(PageInput::Preview(other_ring(body).await?, reply))?;
-    Ok(([(CONTENT_TYPE, JSON)], json(&preview.await.ok().flatten())).into_response())
+    let (sender, receiver) = oneshot::channel();
+    ui.send(PageInput::Preview(parse_ring(body).await?, sender))?;
+    let preview = receiver.await.unwrap_or(None);
+    Ok(json_response(json(&preview)))
 }
 
+/// Responds with a stream of the session's states.
 async fn updates(ui: Ui, headers: HeaderMap) -> Response {
     // Browsers allow only six connections per server across all tabs, so extra tabs poll instead.
-    if ui.state.receiver_count() >= MAX_STREAMS {
-        let (number, state) = ui.present();
-        let is_known =
-            headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
-        let update = if is_known { "\n".to_owned() } else { state.update(&LiveState::default()) };
-        return event_stream(
-            format!("retry: 300\nid: {number}\n{update}{}", ui.heartbeat()).into(),
-        );
+    if ui.published.receiver_count() >= MAX_STREAMS {
+        return single_update(&ui, &headers);
     }
 
-    let (sender, receiver) = mpsc::channel(1);
-    let mut states = ui.state.subscribe();
+    let mut states = ui.published.subscribe();
     // A new page gets the present state at once.
     states.mark_changed();
 
-    tokio::spawn(async move {
-        let mut known = Arc::default();
-        while let Ok(permit) = sender.reserve().await {
-            let event = match tokio::time::timeout(HEARTBEAT, states.changed()).await {
-                // The heartbeat also detects a closed page.
-                Err(_) => ui.heartbeat().to_owned(),
-                Ok(Err(_)) => return,
-                Ok(Ok(())) => {
-                    let old =
-                        std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update().1));
-                    format!("retry: 1000\n{}", known.update(&old))
-                }
-            };
-            permit.send(event);
-        }
-    });
+    let (sender, receiver) = mpsc::channel(1);
+    tokio::spawn(stream_updates(ui, states, sender));
     event_stream(Body::new(ChannelBody(receiver)))
 }
 
+/// Responds with the whole state, unless the page has it already, and ends the stream. The browser
+/// then reconnects, and names the last state that it has received.
+fn single_update(ui: &UiState, headers: &HeaderMap) -> Response {
+    let PublishedState { sequence, state } = ui.latest();
+    let is_current = headers.get("last-event-id").is_some_and(|id| *id == sequence.to_string());
+    let update = if is_current { "\n".to_owned() } else { state.update(&LiveState::default()) };
+    event_stream(format!("retry: 300\nid: {sequence}\n{update}{}", ui.heartbeat()).into())
+}
+
+/// Sends each state as an update to the previous one, until the page closes.
+async fn stream_updates(
+    ui: Ui,
+    mut states: watch::Receiver<PublishedState>,
+    events: mpsc::Sender<String>,
+) {
+    let mut previous = Arc::<LiveState>::default();
+    // Wait for room before reading the state, so that a slow page gets the latest one.
+    while let Ok(permit) = events.reserve().await {
+        match tokio::time::timeout(HEARTBEAT, states.changed()).await {
+            Ok(Ok(())) => {
+                let state = Arc::clone(&states.borrow_and_update().state);
+                permit.send(format!("retry: 1000\n{}", state.update(&previous)));
+                previous = state;
+            }
+            // No more states can be published.
+            Ok(Err(_)) => return,
+            // The state is unchanged. The heartbeat also detects a closed page.
+            Err(_) => permit.send(ui.heartbeat().to_owned()),
+        }
+    }
+}
+
+/// A response body that streams the texts from a channel.
 struct ChannelBody(mpsc::Receiver<String>);
 
 impl hyper::body::Body for ChannelBody {
@@ -388,7 +421,8 @@ impl hyper::body::Body for ChannelBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.poll_recv(cx).map(|text| text.map(|text| Ok(Frame::data(text.into()))))
+        let text = ready!(self.0.poll_recv(cx));
+        Poll::Ready(text.map(|text| Ok(Frame::data(text.into()))))
     }
 }
 
@@ -403,25 +437,27 @@ async fn speed(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
 async fn completions(ui: Ui, body: Body) -> Result<Response, HttpError> {
     let line = read(body).await?;
     let completion = (ui.complete)(&String::from_utf8_lossy(&line));
-    Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default())
-        .into_response())
+    Ok(json_response(serde_json::to_string(&completion).expect("a completion holds only strings")))
 }
 
-async fn other_ring(body: Body) -> Result<OtherRing, HttpError> {
+fn json_response(json: String) -> Response {
+    ([(CONTENT_TYPE, JSON)], json).into_response()
+}
+
+async fn parse_ring(body: Body) -> Result<OtherRing, HttpError> {
     let ring: OtherRing = parse(body).await?;
-    if (1..=MAX_VNODES).contains(&ring.vnodes) && (1..=MAX_REPLICAS).contains(&ring.replicas.into())
-    {
-        return Ok(ring);
+    let is_valid = (1..=MAX_VNODES).contains(&ring.vnodes)
+        && (1..=MAX_REPLICAS).contains(&ring.replicas.into());
+    if !is_valid {
+        let remedy = "send 1 to 4,096 virtual nodes, and 1 to 7 replicas";
+        return Err(HttpError::bad_request("the ring is invalid", remedy));
     }
-    Err(HttpError::bad_request(
-        "the ring is invalid",
-        "send 1 to 4,096 virtual nodes, and 1 to 7 replicas",
-    ))
+    Ok(ring)
 }
 
 async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, HttpError> {
-    let invalid = |_| HttpError::bad_request("the body is invalid", "reload the page");
-    serde_json::from_slice(&read(body).await?).map_err(invalid)
+    serde_json::from_slice(&read(body).await?)
+        .map_err(|_| HttpError::bad_request("the body is invalid", "reload the page"))
 }
 
 async fn read(body: Body) -> Result<Vec<u8>, HttpError> {

@@ -20,19 +20,19 @@ pub struct AddressBook(pub BTreeMap<NodeId, PeerAddr>);
 impl AddressBook {
     /// Merges addresses from a peer or a file, ignoring invalid ones. Returns the nodes whose entry
     /// changed.
-    pub fn merge(&mut self, heard: &[PeerAddr]) -> Vec<NodeId> {
+    pub fn merge(&mut self, peers: &[PeerAddr]) -> Vec<NodeId> {
         let mut changed = Vec::new();
-        for peer in heard {
+        for peer in peers {
             if check_label(&peer.label).is_err() || !is_node_address(&peer.address) {
                 continue;
             }
-            let is_taken = match self.get(peer.node) {
-                // The address breaks ties, so that every node chooses the same.
-                Some(known) => (known.since, &known.address) < (peer.since, &peer.address),
-                // Each address costs a thread.
+            let is_accepted = match self.get(peer.node) {
+                // The newer entry wins. The address breaks ties, so that all nodes agree.
+                Some(old) => (peer.since, &peer.address) > (old.since, &old.address),
+                // The book is bounded, because each address costs a thread.
                 None => self.0.len() < MAX_NODES,
             };
-            if is_taken {
+            if is_accepted {
                 self.0.insert(peer.node, peer.clone());
                 changed.push(peer.node);
             }
@@ -41,10 +41,10 @@ impl AddressBook {
     }
 
     /// Sets this node's own address. It wins over all earlier ones, even if the clock was set back.
-    pub fn set_own(&mut self, mut own: PeerAddr) {
-        let known_since = self.get(own.node).map_or(Time(0), |known| known.since);
-        own.since = own.since.max(known_since + Duration::from_micros(1));
-        self.0.insert(own.node, own);
+    pub fn set_own(&mut self, mut address: PeerAddr) {
+        let old_since = self.get(address.node).map_or(Time(0), |old| old.since);
+        address.since = address.since.max(old_since + Duration::from_micros(1));
+        self.0.insert(address.node, address);
     }
 
     pub fn get(&self, node: NodeId) -> Option<&PeerAddr> {

@@ -43,7 +43,7 @@ pub struct NodeDir {
     pub settings: NodeSettings,
     pub label: Arc<str>,
     /// The node's ID according to its WAL; `None` before it has joined.
-    pub number: Option<NodeId>,
+    pub id: Option<NodeId>,
     pub has_wal: bool,
     /// The last topology in the WAL, or an empty one.
     topology: Topology,
@@ -64,44 +64,27 @@ impl NodeDir {
         };
         let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
-        let fresh =
+        let manifest =
             Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid, has_zones: false };
         let (directory, labels) = match &settings.data_dir {
-            Some(path) => Directory::open(path, &fresh)?,
-            None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
+            Some(path) => Directory::open(path, &manifest)?,
+            None => Directory::on_disk(Arc::new(MemoryDisk::new()), &manifest)?,
         };
         directory.check_flags(settings.replicas, settings.vnodes)?;
 
-        let given = settings.label();
-        check_label(&given).map_err(Error::from)?;
-        let label: Arc<str> = match &labels[..] {
-            [] => given.into(),
-            [kept] if settings.flags.id.is_none() || *kept == given => kept.as_str().into(),
-            [kept] => {
-                return Err(NodeError::OtherId {
-                    given,
-                    kept: kept.clone(),
-                    directory: settings.place(),
-                });
-            }
-            _ => {
-                return Err(NodeError::SeveralNodes {
-                    labels: labels.join(", "),
-                    directory: settings.place(),
-                });
-            }
-        };
+        let label = choose_label(settings, &labels)?;
         let has_wal = Wal::exists(&*directory.disk, &label)?;
         let mut dir = NodeDir {
             directory,
             settings: settings.clone(),
             label,
-            number: None,
+            id: None,
             has_wal,
             topology: Topology::empty(replicas, vnodes),
             recovery_note: None,
         };
 
+        // A member must have a WAL. With `--recover`, a lost one is replaced.
         let was_member = dir.directory.has_nodes();
         if was_member && !has_wal {
             dir.directory.replace_missing_wal(&dir.label, dir.settings.config.recover_prefix)?;
@@ -110,36 +93,38 @@ impl NodeDir {
             dir.directory.vacate_if_removed(&dir.label)?;
         }
 
+        // The WAL's last topology has the node's ID, unless the node is not in it.
         let (topology, is_rolled_back) = if dir.has_wal { dir.read_wal()? } else { (None, false) };
         dir.topology = topology.unwrap_or(dir.topology);
-        dir.number = dir.topology.find(&dir.label).map(|member| member.id);
-        if dir.number.is_none() && was_member {
-            dir.number = Some(dir.number_from_addresses(is_rolled_back)?);
+        dir.id = dir.topology.find(&dir.label).map(|member| member.id);
+        if dir.id.is_none() && was_member {
+            dir.id = Some(dir.id_from_addresses(is_rolled_back)?);
         }
         Ok(dir)
     }
 
     /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named
     /// it.
-    fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
+    fn id_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
         let label = self.label.to_string();
-        let directory = self.settings.place();
+        let directory = self.settings.location();
         let topology = &self.topology;
 
-        // An earlier node of the same name has a lower number.
-        let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
-        // A number below `next_node` was given out before this topology, so that node has been
+        // Take the last entry, because an earlier node of the same name has a lower ID.
+        let entry = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
+        // The ID must be newer than the topology. Otherwise the topology shows that the node was
         // removed.
         if is_rolled_back
-            && let Some(own) = own
-            && own.node >= topology.record().next_node
+            && let Some(entry) = entry
+            && entry.node >= topology.record().next_node
         {
-            Ok(own.node)
-        } else if topology.epoch() == Epoch(0) {
-            Err(NodeError::NoIdentity { label, directory })
-        } else {
-            Err(NodeError::HasLeft { label, directory })
+            return Ok(entry.node);
         }
+
+        if topology.epoch() == Epoch(0) {
+            return Err(NodeError::NoIdentity { label, directory });
+        }
+        Err(NodeError::HasLeft { label, directory })
     }
 
     /// Turns a new directory into that of a member that lost all its files. `addresses` contains
@@ -225,6 +210,7 @@ impl NodeDir {
 
         let (mut node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
         node.set_limits(Limits::REAL_TIME);
+
         if recovered.wal.records > 0 {
             let records = counted(recovered.wal.records, "record");
             let keys = counted(node.replica().store().stats().keys, "key");
@@ -233,6 +219,8 @@ impl NodeDir {
         if let Some(note) = recovered.rollback_note(&self.label) {
             warn!("{note}");
         }
+
+        // Complete the directory only now that the WAL exists.
         if self.directory.is_new {
             self.directory.finish_creation()?;
         }
@@ -258,6 +246,21 @@ impl NodeDir {
             voters: vec![id],
             ..empty
         }
+    }
+}
+
+/// Returns the node's name: that of the node in the directory, or else the one from the flags.
+/// `labels` are the nodes that the directory holds.
+fn choose_label(settings: &NodeSettings, labels: &[String]) -> Result<Arc<str>, NodeError> {
+    let given = settings.label();
+    check_label(&given).map_err(Error::from)?;
+
+    let directory = settings.location();
+    match labels {
+        [] => Ok(given.into()),
+        [stored] if settings.flags.id.is_none() || *stored == given => Ok(stored.as_str().into()),
+        [stored] => Err(NodeError::OtherId { given, stored: stored.clone(), directory }),
+        _ => Err(NodeError::SeveralNodes { labels: labels.join(", "), directory }),
     }
 }
 
@@ -287,7 +290,7 @@ mod tests {
             let dir = NodeDir::open(&settings, None).unwrap();
             dir.open_node(
                 me,
-                dir.number.is_none(),
+                dir.id.is_none(),
                 None,
                 Now::new(Time(0), Time::after_start(Duration::SECOND)),
             )

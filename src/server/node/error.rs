@@ -37,7 +37,7 @@ pub enum NodeError {
     /// Another process is already running as this node.
     Running { label: String, address: String, directory: String },
     /// `--id` differs from the name stored in the directory.
-    OtherId { given: String, kept: String, directory: String },
+    OtherId { given: String, stored: String, directory: String },
 }
 
 error_with_diagnostic!(NodeError, Cluster(Error));
@@ -118,9 +118,11 @@ impl NodeError {
                 "stop that process first, or remove {directory} if it is a copy, and join as a \
                  new node"
             )),
-            Self::OtherId { given, kept, directory } => Diagnostic::new(
+            Self::OtherId { given, stored, directory } => Diagnostic::new(
                 ErrorCode::SettingConflict,
-                format!("`--id {given}` conflicts with {directory}, which belongs to node {kept}"),
+                format!(
+                    "`--id {given}` conflicts with {directory}, which belongs to node {stored}"
+                ),
             )
             .hint("omit `--id`, or choose another `--data-dir`"),
         }

@@ -12,6 +12,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 
 use log::warn;
@@ -22,7 +23,6 @@ pub use self::changes::{RpcReply, no_leader};
 use self::events::LoggedState;
 use self::operations::PendingOperations;
 pub use self::operations::QueuedRequest;
-use std::sync::Arc;
 
 use kvsim_core::error::outcome::NodeFacts;
 use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutput, Now, RestoreWait};
@@ -86,36 +86,37 @@ pub struct NodeLoop {
 }
 
 impl NodeLoop {
-    /// Opens node `number`, which advertises `address`. Without a number, it founds a new cluster.
+    /// Opens node `id`, which advertises `address`. Without an ID, it founds a new cluster.
     ///
     /// Also returns the sending end of its queue. The node stops when all senders are dropped.
     pub fn open(
         dir: NodeDir,
-        number: Option<NodeId>,
+        id: Option<NodeId>,
         address: &str,
     ) -> Result<(NodeLoop, SyncSender<NodeInput>), NodeError> {
-        let me = number.unwrap_or(NodeId(1));
+        let is_founder = id.is_none();
+        let me = id.unwrap_or(NodeId(1));
         let clock = MonotonicClock::start();
         let now = Now::new(clock.now(), wall_clock());
+
         let mut addresses = dir.load_addresses()?;
-        let own = PeerAddr {
+        addresses.set_own(PeerAddr {
             node: me,
             label: dir.label.to_string(),
             address: address.into(),
             since: now.wall,
-        };
-        addresses.set_own(own);
+        });
+        let others: Vec<&PeerAddr> = addresses.0.values().filter(|peer| peer.node != me).collect();
 
-        let others = || addresses.0.values().filter(|peer| peer.node != me);
-        let contact = others().next().map(|peer| peer.node);
-        let node = dir.open_node(me, number.is_none(), contact, now)?;
+        let contact = others.first().map(|peer| peer.node);
+        let node = dir.open_node(me, is_founder, contact, now)?;
 
         let mut peers = Peers {
             cluster: dir.cluster(),
             own_address: address.to_owned(),
             links: BTreeMap::new(),
         };
-        for peer in others() {
+        for peer in others {
             peers.set_address(peer.clone());
         }
         // If this fails, the peers send their addresses again.
@@ -189,7 +190,7 @@ impl NodeLoop {
             if self.announce_at <= now.monotonic {
                 self.announce(now.monotonic);
             }
-            if let Some(exit) = self.exit(now.monotonic) {
+            if let Some(exit) = self.check_exit(now.monotonic) {
                 self.close()?;
                 return Ok(exit);
             }
@@ -205,38 +206,46 @@ impl NodeLoop {
     }
 
     /// Returns the exit reason once the node is ready to exit.
-    fn exit(&mut self, now: Time) -> Option<NodeExit> {
+    fn check_exit(&mut self, now: Time) -> Option<NodeExit> {
         let me = self.me();
         let agent = self.node.agent();
         let is_idle = self.node.operations().all(|operation| operation == OperationId::BACKGROUND);
-        if !self.is_removed(me) && !agent.membership().is_removed(me) {
+        let is_removed = self.is_removed(me) || agent.membership().is_removed(me);
+
+        // A node in the ring exits only on request, once its clients have their responses.
+        if !is_removed {
             return if self.is_stopping && is_idle { Some(NodeExit::Stopped) } else { None };
         }
         if !self.is_member && !self.is_stopping {
             return Some(NodeExit::JoinAborted);
         }
 
+        // It may know of its removal only from gossip. Fetch the topology, so that its next start
+        // knows too.
         if self.left_at.is_none() {
-            // It may know of its removal only from gossip. Fetch the topology, so that its next
-            // start knows too.
-            for &to in self.addresses.0.keys().filter(|node| **node != me) {
-                let body = Body::Agent(AgentMessage::Fetch);
-                self.send_all(&[Envelope {
-                    from: me,
-                    run: self.node.run(),
-                    wal: None,
-                    future: None,
-                    to,
-                    request_id: RequestId::Agent,
-                    body,
-                }]);
-            }
+            self.fetch_topology();
         }
 
         // Linger, because peers may still send requests, and it may be leading its own removal.
         let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
         let left_at = *self.left_at.get_or_insert(now);
         if now >= left_at + linger && is_idle { Some(NodeExit::Left) } else { None }
+    }
+
+    /// Asks all peers for their committed topology.
+    fn fetch_topology(&self) {
+        let me = self.me();
+        for &to in self.addresses.0.keys().filter(|node| **node != me) {
+            self.send_all(&[Envelope {
+                from: me,
+                run: self.node.run(),
+                wal: None,
+                future: None,
+                to,
+                request_id: RequestId::Agent,
+                body: Body::Agent(AgentMessage::Fetch),
+            }]);
+        }
     }
 
     /// Returns true if `node` was in the ring, and is no longer.
@@ -255,7 +264,8 @@ impl NodeLoop {
 
     /// Waits for an input or the node's next timer, then handles a batch of queued inputs.
     fn receive_inputs(&mut self) {
-        let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
+        let wake_at = self.node.wake_at().min(self.announce_at);
+        let wait = wake_at.since(self.now().monotonic);
         let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
         match self.inputs.recv_timeout(wait.min(max_wait).into()) {
             Ok(input) => self.on_input(input),
@@ -278,7 +288,7 @@ impl NodeLoop {
                         Frame::Envelope(envelope) => {
                             self.node.receive(&self.now(), Box::new(envelope))
                         }
-                        Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
+                        Frame::Peers(PeerList(peers)) => self.merge_addresses(&peers),
                     }
                 }
             }
@@ -287,10 +297,14 @@ impl NodeLoop {
         }
     }
 
-    pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
+    /// Merges addresses into the address book, then saves and announces any change.
+    pub fn merge_addresses(&mut self, peers: &[PeerAddr]) {
         let me = self.me();
-        let own = self.addresses.get(me).cloned();
-        let changed = self.addresses.merge(heard);
+        let own_address = self.addresses.get(me).cloned();
+        let changed = self.addresses.merge(peers);
+        if changed.is_empty() {
+            return;
+        }
 
         for &node in &changed {
             if node != me
@@ -299,20 +313,22 @@ impl NodeLoop {
                 self.peers.set_address(peer.clone());
             }
         }
+
+        // An earlier process of this node may have had a clock that was ahead, so that its address
+        // has replaced the current one. Put the current one back.
         if changed.contains(&me)
-            && let Some(own) = own
+            && let Some(own_address) = own_address
         {
-            // An earlier process of this node had a clock that was ahead.
-            self.addresses.set_own(own);
+            self.addresses.set_own(own_address);
         }
-        if !changed.is_empty() {
-            let _ = self.dir.save_addresses(&self.addresses);
-            // Announce the change in this loop iteration.
-            self.announce_at = Time(0);
-        }
+
+        let _ = self.dir.save_addresses(&self.addresses);
+        // Announce the change in this loop iteration.
+        self.announce_at = Time(0);
     }
 
-    /// Sends all addresses to all peers, since a node may be new or may have moved.
+    /// Sends all addresses to all peers, since a node may be new or may have moved. Also saves the
+    /// WAL marks, and forgets removed nodes.
     fn announce(&mut self, now: Time) {
         self.announce_at = now + ANNOUNCE_INTERVAL;
         self.dir.save_marks(&self.node);
@@ -342,35 +358,41 @@ impl NodeLoop {
         let mut outputs = Vec::new();
         loop {
             self.node.swap_outputs(&mut outputs);
-            let is_quiet = outputs.is_empty();
+            let has_outputs = !outputs.is_empty();
             for output in outputs.drain(..) {
-                match output {
-                    NodeOutput::Send(envelope) if envelope.to == self.me() => {
-                        self.node.receive(&self.now(), envelope)
-                    }
-                    NodeOutput::Send(envelope) => envelopes.push(*envelope),
-                    NodeOutput::Answer(answer) => self.on_answer(*answer),
-                    NodeOutput::Conclusion(operation, conclusion) => {
-                        self.on_conclusion(operation, *conclusion)
-                    }
-                    NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
-                    NodeOutput::Event(NodeEvent::RolledBack { witness }) => {
-                        warn!(
-                            "{} has seen a newer log of this node, so this one may be from a \
-                             backup; recovering the rest from the other replicas, if there are \
-                             any",
-                            self.name(witness)
-                        );
-                    }
-                    NodeOutput::Event(_) => {}
-                }
+                self.on_output(output, &mut envelopes);
             }
+
             // A commit begins only after the node has received all messages to itself.
-            if is_quiet && self.node.begin_commit().is_none() {
-                self.send_all(&envelopes);
-                return;
+            if has_outputs {
+                continue;
+            }
+            if self.node.begin_commit().is_none() {
+                break;
             }
             self.node.commit(|| Now::new(self.clock.now(), wall_clock()));
+        }
+        self.send_all(&envelopes);
+    }
+
+    /// Carries out an output of the node. A message to a peer is added to `envelopes`.
+    fn on_output(&mut self, output: NodeOutput, envelopes: &mut Vec<Envelope>) {
+        match output {
+            NodeOutput::Send(envelope) if envelope.to == self.me() => {
+                self.node.receive(&self.now(), envelope)
+            }
+            NodeOutput::Send(envelope) => envelopes.push(*envelope),
+            NodeOutput::Answer(answer) => self.on_answer(*answer),
+            NodeOutput::Conclusion(operation, conclusion) => {
+                self.on_conclusion(operation, *conclusion)
+            }
+            NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
+            NodeOutput::Event(NodeEvent::RolledBack { witness }) => warn!(
+                "{} has seen a newer log of this node, so this one may be from a backup; \
+                 recovering the rest from the other replicas, if there are any",
+                self.name(witness)
+            ),
+            NodeOutput::Event(_) => {}
         }
     }
 

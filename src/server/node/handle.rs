@@ -4,7 +4,7 @@
 use std::sync::mpsc::SyncSender;
 
 use kvsim_core::protocol::membership::MemberState;
-use kvsim_core::protocol::wire::Frames;
+use kvsim_core::protocol::wire::{Frames, PeerAddr};
 use kvsim_core::types::{Duration, Key, NodeId};
 use kvsim_sim::api::recording::Recording;
 use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
@@ -38,15 +38,6 @@ impl NodeHandle {
         let _ = self.inputs.send(NodeInput::Run(Box::new(NodeLoop::stop)));
     }
 
-    /// Runs `task` on the node's thread, and awaits what it sends. Fails if the node is overloaded
-    /// or gone.
-    async fn run<T: Send + 'static>(
-        &self,
-        task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
-    ) -> Result<T, Error> {
-        self.queue(task)?.await.map_err(|_| OVERLOADED)
-    }
-
     /// Queues `task` for the node's thread. The receiver fails if the node ends before the task has
     /// sent its result.
     fn queue<T: Send + 'static>(
@@ -61,39 +52,43 @@ impl NodeHandle {
         Ok(answer)
     }
 
+    /// Runs `read` on the node's thread, and awaits its result. Fails if the node is overloaded or
+    /// gone.
     async fn inspect<T: Send + 'static>(
         &self,
         read: impl FnOnce(&NodeLoop) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        self.run(|node, reply| drop(reply.send(read(node)))).await
+        let result = self.queue(|node, reply| _ = reply.send(read(node)))?;
+        result.await.map_err(|_| OVERLOADED)
     }
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
     async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<RpcResponse, Error> {
         let request = rpc.request.clone();
         let answer = self.queue(|node, reply| node.on_rpc(request, client, reply))?;
-        let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
-            RpcReply::Done(response) => return Ok(response),
-            RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
+        let Ok(result) = answer.await else { return Err(unanswered("the node has stopped")) };
+        match result? {
+            RpcReply::Done(response) => Ok(response),
+            RpcReply::Redirect(leader) if rpc.forwards == 0 => self.forward(rpc, leader).await,
             // Two nodes that each consider the other the leader would otherwise loop.
-            RpcReply::Redirect(_) => {
-                return Err(no_leader("the leader changed during the request"));
-            }
-        };
+            RpcReply::Redirect(_) => Err(no_leader("the leader changed during the request")),
+        }
+    }
 
+    /// Forwards an RPC to the leader, and awaits its response.
+    async fn forward(&self, rpc: Rpc, leader: PeerAddr) -> Result<RpcResponse, Error> {
         let identity = Identity { node: Some(leader.node), ..self.identity };
         let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
+
         // The RPC timeout is minutes long, so use gossip to detect a hung leader.
         let answer = tokio::select! {
             answer = forwarded => {
                 answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?
             }
             () = self.await_down(leader.node) => {
-                return Err(unanswered(&format!(
-                    "the leader at {} stopped responding",
-                    leader.address
-                )));
+                let why = format!("the leader at {} stopped responding", leader.address);
+                return Err(unanswered(&why));
             }
         };
         answer.map_err(|error| forwarding_error(error, &leader.address))
@@ -103,11 +98,9 @@ impl NodeHandle {
     async fn await_down(&self, node: NodeId) {
         loop {
             tokio::time::sleep(LEADER_POLL).await;
-            let members = self.members().await.map(|page| page.members).unwrap_or_default();
-            if members
-                .iter()
-                .any(|member| member.number == node && member.state == MemberState::Down)
-            {
+            let Ok(page) = self.members().await else { continue };
+            let mut members = page.members.iter();
+            if members.any(|member| member.number == node && member.state == MemberState::Down) {
                 return;
             }
         }
@@ -220,7 +213,7 @@ impl Service for NodeHandle {
         true
     }
 
-    async fn admit(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
+    async fn receive_rpc(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
         let rpc =
             decode(&body).map_err(|why| no_leader(&format!("the request is invalid ({why})")))?;
         Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())

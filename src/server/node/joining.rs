@@ -31,11 +31,13 @@ pub fn find_identity(
     rejoins: bool,
 ) -> Result<(NodeDir, Option<NodeId>), NodeError> {
     let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+
+    // With `--recover` but no directory, ask the cluster whether this node is a member.
     if !exists && settings.config.recover_prefix {
         let Some(contact) = &settings.flags.join else {
             // Founding a cluster here would accidentally create a second one that acknowledges
             // writes.
-            return Err(NodeError::NothingToRecover { directory: settings.place() });
+            return Err(NodeError::NothingToRecover { directory: settings.location() });
         };
         exists = reclaim_identity(settings, contact, address)?;
     }
@@ -43,36 +45,45 @@ pub fn find_identity(
         check_new_label(&settings.label()).map_err(Error::from)?;
     }
 
-    let (dir, joined) = if !exists && let Some(contact) = settings.flags.join.clone() {
-        // A new directory takes its settings from the cluster, so the join comes first.
-        let joined = join(settings, &[contact], None, address)?;
-        (NodeDir::open(settings, Some(&joined))?, joined)
-    } else {
-        let dir = NodeDir::open(settings, None)?;
-        let known = dir.load_addresses()?;
-        let others = known.0.values().map(|peer| &peer.address).filter(|other| *other != address);
-        let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
-        if !rejoins && let Some(number) = dir.number {
-            find_peers(&dir, known, contacts, number, address)?;
-            return Ok((dir, Some(number)));
-        }
-        if !exists || (!dir.has_wal && contacts.is_empty()) {
-            info!("starting a new cluster; to add a node, run `kvsim node PORT --join {address}`");
-            return Ok((dir, None));
-        }
+    // A new directory takes its settings from the cluster, so the join comes first.
+    if !exists && let Some(contact) = settings.flags.join.clone() {
+        let response = join(settings, &[contact], None, address)?;
+        let dir = NodeDir::open(settings, Some(&response))?;
+        save_cluster_addresses(&dir, &response)?;
+        return Ok((dir, Some(response.number)));
+    }
 
-        let joined = join(settings, &contacts, Some(&dir), address)?;
-        if dir.has_wal {
-            // The WAL is from an unfinished join. The node has a new ID, and starts empty.
-            dir.directory.remove_node(&dir.label)?;
-        }
-        (dir, joined)
-    };
+    // The contacts are the `--join` address and the saved addresses.
+    let dir = NodeDir::open(settings, None)?;
+    let addresses = dir.load_addresses()?;
+    let others = addresses.0.values().map(|peer| &peer.address).filter(|other| *other != address);
+    let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
 
+    // A member restarts under its ID.
+    if !rejoins && let Some(id) = dir.id {
+        find_peers(&dir, addresses, contacts, id, address)?;
+        return Ok((dir, Some(id)));
+    }
+
+    if !exists || (!dir.has_wal && contacts.is_empty()) {
+        info!("starting a new cluster; to add a node, run `kvsim node PORT --join {address}`");
+        return Ok((dir, None));
+    }
+
+    // The directory is from an unfinished join. The node gets a new ID, and starts empty.
+    let response = join(settings, &contacts, Some(&dir), address)?;
+    if dir.has_wal {
+        dir.directory.remove_node(&dir.label)?;
+    }
+    save_cluster_addresses(&dir, &response)?;
+    Ok((dir, Some(response.number)))
+}
+
+/// Replaces the saved addresses with the valid ones from a join's `response`.
+fn save_cluster_addresses(dir: &NodeDir, response: &JoinResponse) -> Result<(), StorageError> {
     let mut addresses = AddressBook::default();
-    addresses.merge(&joined.book);
-    dir.save_addresses(&addresses)?;
-    Ok((dir, Some(joined.number)))
+    addresses.merge(&response.book);
+    dir.save_addresses(&addresses)
 }
 
 /// Recreates a member's lost directory. Returns false if the cluster has no member with that name.
@@ -81,21 +92,23 @@ fn reclaim_identity(
     contact: &str,
     address: &str,
 ) -> Result<bool, NodeError> {
-    let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
-    let member =
-        find_member(contact, &settings.label()).map_err(|error| no_contact(error.to_string()))?;
+    let member = find_member(contact, &settings.label()).map_err(|error| NodeError::NoContact {
+        address: contact.to_owned(),
+        why: error.to_string(),
+    })?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
-    // Prefer the address known to the cluster, to detect a process still running there.
-    let own = PeerAddr {
+    // With time 0, this loses to the address that the cluster knows, where an earlier process may
+    // still be running.
+    let own_address = PeerAddr {
         node: member.number,
         label: settings.label(),
         address: address.to_owned(),
         since: Time(0),
     };
-    addresses.merge(&[own]);
+    addresses.merge(&[own_address]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
     Ok(true)
 }
@@ -107,80 +120,94 @@ fn find_member(contact: &str, label: &str) -> Result<Option<JoinResponse>, RpcEr
 
 /// Fetches current addresses for a restarting node, and checks that it is not already running
 /// elsewhere.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "only trying again can find a process that is starting"
-)]
 fn find_peers(
     dir: &NodeDir,
-    mut known: AddressBook,
+    mut addresses: AddressBook,
     contacts: Vec<String>,
-    number: NodeId,
-    address: &str,
+    id: NodeId,
+    own_address: &str,
 ) -> Result<(), NodeError> {
-    let cluster = dir.cluster();
-    let directory = dir.settings.place();
-    let ask = move |address: &str, node| {
-        Rpc::new(RpcRequest::Peers).send::<Vec<PeerAddr>>(address, Some(Identity { cluster, node }))
-    };
+    let settings = &dir.settings;
+    let cluster = Identity { cluster: dir.cluster(), node: None };
 
     // All contacts are asked at once, so that the timeouts of those that hang do not add up.
-    let (sender, answers) = channel();
+    let (sender, responses) = channel();
     for contact in contacts {
         let sender = sender.clone();
         thread::spawn(move || {
-            let answer = ask(&contact, None);
-            let _ = sender.send((answer, contact));
+            let response = request_addresses(&contact, cluster);
+            let _ = sender.send((response, contact));
         });
     }
     // The loop below ends only when all senders are dropped.
     drop(sender);
 
-    for (answer, address) in answers {
-        match answer {
-            Ok(_) | Err(RpcError::Malformed(_)) if dir.settings.is_alone => {
-                return Err(NodeError::NotAlone { address });
+    for (response, address) in responses {
+        if settings.is_alone && proves_member_exists(&response) {
+            return Err(NodeError::NotAlone { address });
+        }
+        match response {
+            Ok(peers) => _ = addresses.merge(&peers),
+            Err(RpcError::OtherNode) if settings.flags.join.as_ref() == Some(&address) => {
+                return Err(NodeError::OtherCluster { address, directory: settings.location() });
             }
-            Ok(peers) => _ = known.merge(&peers),
             // The other contacts may know the addresses.
             Err(RpcError::Malformed(problem)) => warn!("{problem}"),
-            // A member that accepts the connection and then hangs is still there.
-            Err(RpcError::Transport(ureq::Error::Timeout(step)))
-                if dir.settings.is_alone && step != ureq::Timeout::Connect =>
-            {
-                return Err(NodeError::NotAlone { address });
-            }
-            Err(RpcError::OtherNode) if dir.settings.flags.join.as_ref() == Some(&address) => {
-                return Err(NodeError::OtherCluster { address, directory });
-            }
             Err(_) => {}
         }
     }
 
     // If the node has moved, its earlier process may still run at the old address.
-    if let Some(PeerAddr { label, address, .. }) =
-        known.get(number).filter(|own| own.address != address).cloned()
+    if let Some(old) = addresses.get(id)
+        && old.address != own_address
+        && is_running_at(&old.address, Identity { node: Some(id), ..cluster })
     {
-        // A process that was started together with this one, from a copy of the directory, may not
-        // listen yet.
-        for nth in 0..DUPLICATE_TRIES {
-            if nth > 0 {
-                thread::sleep(RETRY_DELAY);
-            }
-            if matches!(
-                ask(&address, Some(number)),
-                Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_))
-            ) {
-                return Err(NodeError::Running { label, address, directory });
-            }
-        }
+        return Err(NodeError::Running {
+            label: old.label.clone(),
+            address: old.address.clone(),
+            directory: settings.location(),
+        });
     }
 
-    match dir.save_addresses(&known) {
+    match dir.save_addresses(&addresses) {
         // The old file stays, and the peers send the rest again.
         Err(StorageError::NoRoom { .. }) => Ok(()),
-        saved => Ok(saved?),
+        result => Ok(result?),
     }
+}
+
+/// Asks the node at `address` for its address book. The node must match `identity`.
+fn request_addresses(address: &str, identity: Identity) -> Result<Vec<PeerAddr>, RpcError> {
+    Rpc::new(RpcRequest::Peers).send(address, Some(identity))
+}
+
+/// Returns true if a contact's `response` contradicts `--recover alone`.
+fn proves_member_exists(response: &Result<Vec<PeerAddr>, RpcError>) -> bool {
+    match response {
+        Ok(_) | Err(RpcError::Malformed(_)) => true,
+        // A member that accepts the connection and then hangs is still there.
+        Err(RpcError::Transport(ureq::Error::Timeout(step))) => *step != ureq::Timeout::Connect,
+        Err(_) => false,
+    }
+}
+
+/// Returns true if `node` responds at `address`. Tries several times, because a process that was
+/// started together with this one, from a copy of the directory, may not listen yet.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "only trying again can find a process that is starting"
+)]
+fn is_running_at(address: &str, node: Identity) -> bool {
+    for attempt in 0..DUPLICATE_TRIES {
+        if attempt > 0 {
+            thread::sleep(RETRY_DELAY);
+        }
+        match request_addresses(address, node) {
+            Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_)) => return true,
+            Err(RpcError::Transport(_) | RpcError::OtherNode) => {}
+        }
+    }
+    false
 }
 
 /// Polls `contact` for peer addresses until it responds, and passes them to the running node.
@@ -188,10 +215,10 @@ fn find_peers(
 /// The contact may have been down when this node started. If all peers have moved, it is the only
 /// way to find them.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
-pub fn keep_asking(contact: &str, node: &NodeHandle) {
+pub fn poll_contact(contact: &str, node: &NodeHandle) {
     let cluster = Identity { node: None, ..node.identity };
-    let peers: Vec<PeerAddr> = loop {
-        match Rpc::new(RpcRequest::Peers).send(contact, Some(cluster)) {
+    let peers = loop {
+        match request_addresses(contact, cluster) {
             Ok(peers) => break peers,
             Err(RpcError::OtherNode) => return,
             Err(RpcError::Transport(_) | RpcError::Refused(_) | RpcError::Malformed(_)) => {
@@ -214,47 +241,52 @@ fn join(
     settings: &NodeSettings,
     contacts: &[String],
     dir: Option<&NodeDir>,
-    address: &str,
+    own_address: &str,
 ) -> Result<JoinResponse, NodeError> {
     let label = match dir {
         Some(dir) => dir.label.to_string(),
         None => settings.label(),
     };
-    let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: address.to_owned() });
+    let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: own_address.to_owned() });
     let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
     let clock = MonotonicClock::start();
+    // Rebuilding a member requires a new directory and the member's exact name.
+    let can_rebuild = dir.is_none() && settings.data_dir.is_some();
 
     loop {
+        // The reason why the last contact was of no use; `None` if it only asked for a retry.
         let mut last_error = None;
         for address in contacts.iter().cloned() {
-            last_error = match rpc.send(&address, cluster) {
+            let refusal = match rpc.send(&address, cluster) {
                 Ok(response) => return Ok(response),
+                // A joining node has no data that could have changed.
+                Err(RpcError::Refused(refusal)) => refusal.unchanged_if(false),
                 Err(RpcError::Malformed(problem)) => return Err(NodeError::Refused(problem)),
-                Err(RpcError::Refused(refusal)) => {
-                    // A joining node has no data that could have changed.
-                    let refusal = refusal.unchanged_if(false);
-                    // Rebuilding a member requires a new directory and the member's exact name.
-                    let can_rebuild = dir.is_none() && settings.data_dir.is_some();
-                    if can_rebuild
-                        && refusal.code == Some(ErrorCode::NodeExists)
-                        && matches!(find_member(&address, &label), Ok(Some(_)))
-                    {
-                        return Err(NodeError::NameTaken { label, address });
-                    }
-
-                    let is_transient =
-                        refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
-                    if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
-                        return Err(NodeError::Refused(refusal));
-                    }
-                    info!("retrying the join, because {address} responded: {refusal}");
-                    None
-                }
                 Err(RpcError::OtherNode) => {
-                    Some(NodeError::OtherCluster { address, directory: settings.place() })
+                    let directory = settings.location();
+                    last_error = Some(NodeError::OtherCluster { address, directory });
+                    continue;
                 }
-                Err(error) => Some(NodeError::NoContact { address, why: error.to_string() }),
+                Err(error @ RpcError::Transport(_)) => {
+                    last_error = Some(NodeError::NoContact { address, why: error.to_string() });
+                    continue;
+                }
             };
+
+            // This process may be a member that has lost its directory. If so, say how to rebuild.
+            if can_rebuild
+                && refusal.code == Some(ErrorCode::NodeExists)
+                && matches!(find_member(&address, &label), Ok(Some(_)))
+            {
+                return Err(NodeError::NameTaken { label, address });
+            }
+
+            let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
+            if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
+                return Err(NodeError::Refused(refusal));
+            }
+            info!("retrying the join, because {address} responded: {refusal}");
+            last_error = None;
         }
 
         if let Some(error) = last_error

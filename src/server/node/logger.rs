@@ -17,7 +17,7 @@ use log::{Level, LevelFilter, Log, Metadata, Record, warn};
 pub fn start(port: u16) -> io::Result<FlushGuard> {
     let mut builder = env_filter::Builder::new();
     builder.filter_level(LevelFilter::Info);
-    let invalid = builder.try_parse(&env::var("RUST_LOG").unwrap_or_default()).err();
+    let parse_error = builder.try_parse(&env::var("RUST_LOG").unwrap_or_default()).err();
     let filter = builder.build();
     log::set_max_level(filter.filter());
 
@@ -26,7 +26,7 @@ pub fn start(port: u16) -> io::Result<FlushGuard> {
     let logger = Logger { port, filter, queue, dropped: AtomicU64::new(0) };
     // This fails only if the program has a logger already, which then gets the records.
     let _ = log::set_logger(Box::leak(Box::new(logger)));
-    if let Some(error) = invalid {
+    if let Some(error) = parse_error {
         warn!("ignoring RUST_LOG: {error}");
     }
     Ok(FlushGuard)

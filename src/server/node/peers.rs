@@ -53,10 +53,10 @@ impl Peers {
             return;
         }
 
-        let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
+        let (queue, receiver) = sync_channel(MAX_QUEUED_BATCHES);
         let identity = Identity { cluster: self.cluster, node: Some(node) };
         let agent = sender_agent(TIMEOUT, &self.own_address);
-        let thread = thread::spawn(move || deliver(&agent, &waiting, &peer, identity));
+        let thread = thread::spawn(move || deliver(&agent, &receiver, &peer, identity));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
         self.links.insert(
@@ -100,6 +100,7 @@ impl Peers {
 fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity) {
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
+        // Send whatever else is queued in the same request.
         while batch.len() < BATCH_BYTES
             && let Ok((more, _)) = queue.try_recv()
         {
@@ -111,6 +112,8 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
             queue.try_iter().for_each(drop);
             continue;
         };
+
+        // Warn about a rejection only when the status changes.
         if status == last_status {
             continue;
         }

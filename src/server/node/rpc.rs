@@ -52,6 +52,7 @@ impl Rpc {
     pub fn forward(self, address: &str, leader: Identity) -> Result<RpcResponse, RpcError> {
         let rpc = Rpc { forwards: 1, ..self };
         let leader = Some(leader);
+        // The JSON does not say which kind of response it is, so the request decides.
         Ok(match rpc.request {
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => {
                 RpcResponse::Joined(rpc.send(address, leader)?)

@@ -17,12 +17,21 @@ pub(super) fn log(report: &LogReport) -> Value {
         merge([record(entry), json!({ "obsolete": is_obsolete, "state": state })])
     });
     json!({
-        "node": report.node, "down": report.state == NodeState::Down, "sync": report.sync.name(),
-        "total": report.records, "segments": size.segments, "log_bytes": size.bytes,
-        "appended": progress.appended, "written": progress.written, "synced": progress.synced,
-        "obsolete": report.obsolete, "obsolete_bytes": report.obsolete_bytes,
-        "invalid_bytes": size.invalid_bytes, "cut_bytes": report.torn.map_or(0, |torn| torn.bytes),
-        "records": records, "lost": report.loss.as_ref().map(lost),
+        "node": report.node,
+        "down": report.state == NodeState::Down,
+        "sync": report.sync.name(),
+        "total": report.records,
+        "segments": size.segments,
+        "log_bytes": size.bytes,
+        "appended": progress.appended,
+        "written": progress.written,
+        "synced": progress.synced,
+        "obsolete": report.obsolete,
+        "obsolete_bytes": report.obsolete_bytes,
+        "invalid_bytes": size.invalid_bytes,
+        "cut_bytes": report.torn.map_or(0, |torn| torn.bytes),
+        "records": records,
+        "lost": report.loss.as_ref().map(lost),
     })
 }
 
@@ -41,8 +50,11 @@ fn record(record: &LogRecord) -> Value {
 
 pub(super) fn cache(CacheReport { node, stats, newest, oldest }: &CacheReport) -> Value {
     let contents = json!({
-        "capacity": stats.limit.capacity(), "entries": stats.entries, "evictions": stats.evictions,
-        "newest": list(newest, cached), "oldest": oldest.as_ref().map(cached),
+        "capacity": stats.limit.capacity(),
+        "entries": stats.entries,
+        "evictions": stats.evictions,
+        "newest": list(newest, cached),
+        "oldest": oldest.as_ref().map(cached),
     });
     json!({ "node": node, "hits": stats.hits, "misses": stats.misses, "shards": [contents] })
 }

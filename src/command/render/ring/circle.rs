@@ -26,12 +26,12 @@ pub(super) fn label_width(width: usize) -> usize {
 /// Draws a circle of `dot`s with at most [`SLOTS`] marks, and a `caption` in its centre.
 pub(super) fn draw(marks: Vec<Mark>, dot: char, caption: &[&str]) -> Vec<Row> {
     let slots = place(marks);
+    // The slots run down the right side, and then up the left side.
     let (right, left) = slots.split_at(ROWS);
     let labels_on_left = left.iter().flatten().map(|mark| measure_text_width(&mark.label) + 1);
     let margin = labels_on_left.max().unwrap_or(0).max(MIN_MARGIN);
 
     let dim = Style::new().dimmed();
-    let caption_top = (ROWS - caption.len()) / 2;
     let mut rows = Vec::new();
     for (index, &(indent, _)) in OUTLINE.iter().enumerate() {
         let left_end = match &left[ROWS - 1 - index] {
@@ -40,25 +40,31 @@ pub(super) fn draw(marks: Vec<Mark>, dot: char, caption: &[&str]) -> Vec<Row> {
         };
         let padding = " ".repeat(margin + indent + 1 - measure_text_width(&left_end.1));
 
-        // The arrows at the top and at the bottom show the direction.
-        let inside = match index {
-            0 => format!("{dot} > {dot}"),
-            _ if index == ROWS - 1 => format!("{dot} < {dot}"),
-            _ => match index.checked_sub(caption_top).and_then(|line| caption.get(line)) {
-                Some(line) => (*line).to_owned(),
-                None => String::new(),
-            },
-        };
         let inner_width = DIAMETER - 2 * indent - 2;
+        let inside = (dim, format!("{:^inner_width$}", inner_text(index, dot, caption)));
 
         let right_end = match &right[index] {
             Some(mark) => (mark.style, format!("{} {}", mark.symbol, mark.label)),
             None => (dim, dot.to_string()),
         };
-        let inside = (dim, format!("{inside:^inner_width$}"));
         rows.push(vec![(Style::new(), padding), left_end, inside, right_end]);
     }
     rows
+}
+
+/// Returns the text between the two ends of a row. Arrows at the top and at the bottom show the
+/// direction, and the `caption` is centred between them.
+fn inner_text(row: usize, dot: char, caption: &[&str]) -> String {
+    let caption_top = (ROWS - caption.len()) / 2;
+    if row == 0 {
+        format!("{dot} > {dot}")
+    } else if row == ROWS - 1 {
+        format!("{dot} < {dot}")
+    } else if (caption_top..caption_top + caption.len()).contains(&row) {
+        caption[row - caption_top].to_owned()
+    } else {
+        String::new()
+    }
 }
 
 /// Returns the slots, clockwise from the top.
@@ -78,9 +84,16 @@ fn place(mut marks: Vec<Mark>) -> [Option<Mark>; SLOTS] {
 }
 
 fn nearest_slot(hash: u64) -> usize {
+    // The 2^64 hashes make one full turn.
     let degrees = ((u128::from(hash) * 360) >> 64) as u32;
-    let angle = |slot: usize| 180 * (slot / ROWS) as u32 + OUTLINE[slot % ROWS].1;
-    (0..SLOTS).min_by_key(|slot| angle(*slot).abs_diff(degrees)).expect("a circle has slots")
+    (0..SLOTS).min_by_key(|slot| slot_angle(*slot).abs_diff(degrees)).expect("a circle has slots")
+}
+
+/// Returns the angle of a slot, in degrees from the top. The left side is the right side rotated by
+/// half a turn.
+fn slot_angle(slot: usize) -> u32 {
+    let (_, angle) = OUTLINE[slot % ROWS];
+    if slot < ROWS { angle } else { 180 + angle }
 }
 
 /// For each row, its indentation, and the angle of its right end in degrees from the top.

@@ -10,7 +10,7 @@ use crate::engine::live::{LiveClient, NodeAddr};
 /// The result of one request in a batch.
 pub(crate) struct BatchReply {
     /// The name of the node that was asked.
-    pub node: String,
+    pub name: String,
     pub result: Result<OpReport, Error>,
 }
 
@@ -21,15 +21,15 @@ impl LiveClient {
         self.refresh();
         let mut replies: Vec<_> = requests.iter().map(|_| None).collect();
         let mut nodes = Vec::new();
-        let mut encoded = Vec::new();
+        let mut http_requests = Vec::new();
         for request in requests {
             let Some((node, request)) = self.first_attempt(request) else { break };
             nodes.push(node);
-            encoded.push(request);
+            http_requests.push(request);
         }
 
         let started = self.http.now();
-        let attempts = nodes.iter().zip(encoded).map(|(node, request)| {
+        let attempts = nodes.iter().zip(http_requests).map(|(node, request)| {
             // Giving up early on a silent node helps only if the request can go to another.
             let wait =
                 if request.is_repeatable { self.timeout_for(node) } else { self.full_timeout() };
@@ -38,7 +38,7 @@ impl LiveClient {
         let responses = self.http.send_all(attempts.collect());
         for (at, (node, response)) in nodes.into_iter().zip(responses).enumerate() {
             let result = self.batch_result(&requests[at], &node, response, started);
-            replies[at] = result.map(|result| BatchReply { node: node.label, result });
+            replies[at] = result.map(|result| BatchReply { name: node.label, result });
         }
         replies
     }
@@ -49,13 +49,10 @@ impl LiveClient {
         KeyRequest { key, action, options }: &KeyRequest,
     ) -> Option<(NodeAddr, NodeRequest)> {
         let level = options.level.unwrap_or_default();
-        let timeout = self.config.timeout;
-        let ttl = options.ttl.map(Into::into);
-        let write = |method, body| NodeRequest::for_key(method, key, body, level, timeout, ttl);
         let request = match action {
-            KeyAction::Get => NodeRequest::read(key, level, timeout, options.cache),
-            KeyAction::Put(value) => write("PUT", value.to_vec()),
-            KeyAction::Delete => write("DELETE", Vec::new()),
+            KeyAction::Get => self.read_request(key, level, options.cache),
+            KeyAction::Put(value) => self.write_request(key, Some(value), options),
+            KeyAction::Delete => self.write_request(key, None, options),
             KeyAction::Change(_) | KeyAction::Transaction(_) => return None,
         };
         let route = self.route(key, options, action.is_write()).ok()?;
@@ -73,7 +70,7 @@ impl LiveClient {
         let is_write = action.is_write();
         let response = match response {
             Ok(response) if !is_declined(&response, is_write) => response,
-            Err(failure @ (NoResponse::Unsure(_) | NoResponse::Stopped)) if is_write => {
+            Err(failure) if is_write && failure.may_have_arrived() => {
                 self.observe(node, Some(&failure));
                 return Some(Err(Error::WriteUnanswered { asked: failure.describe(node) }));
             }

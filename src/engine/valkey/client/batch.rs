@@ -30,16 +30,18 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let access = Arc::clone(&client.access);
     let is_write = requests.iter().any(Request::is_write);
     for pipeline in &pipelines {
-        let sent = client.with(&pipeline.node, |connection| {
+        let outcome = client.with_connection(&pipeline.node, |connection| {
             if is_write {
                 write(connection, &access, pipeline, requests, &mut results)
             } else {
                 read(connection, pipeline, requests, &mut results)
             }
         });
-        if sent.is_err()
-            || pipeline.indices.iter().any(|index| !matches!(results[*index], Some(Ok(_))))
-        {
+
+        // After any failure the slot map may be stale, so leave the rest to single requests.
+        let all_succeeded =
+            pipeline.indices.iter().all(|index| matches!(results[*index], Some(Ok(_))));
+        if outcome.is_err() || !all_succeeded {
             client.map = None;
             break;
         }
@@ -47,6 +49,7 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     results
 }
 
+/// Groups the requests by the node that they are routed to.
 fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipeline>, Error> {
     let mut pipelines = BTreeMap::new();
     for (index, request) in requests.iter().enumerate() {
@@ -61,19 +64,21 @@ fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipe
 /// Returns true if all `only_if_absent` keys are absent. `SET NX` protects keys created after this
 /// check.
 fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Request]) -> bool {
-    let guarded = pipeline
-        .indices
-        .iter()
-        .map(|index| &requests[*index])
-        .filter(|request| request.only_if_absent);
-    let commands: Vec<_> = guarded.map(|request| [b"EXISTS", request.key.bytes()]).collect();
+    let mut commands = Vec::new();
+    for &index in &pipeline.indices {
+        if requests[index].only_if_absent {
+            commands.push([b"EXISTS", requests[index].key.bytes()]);
+        }
+    }
     if commands.is_empty() {
         return true;
     }
+
     let mut replies = Vec::new();
-    let asked = client
-        .with(&pipeline.node, |connection| connection.pipeline(&commands, false, &mut replies));
-    asked.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
+    let outcome = client.with_connection(&pipeline.node, |connection| {
+        connection.pipeline(&commands, false, &mut replies)
+    });
+    outcome.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
 }
 
 /// Sends writes and fills in `results`. Returns an error if the connection must be closed.
@@ -88,14 +93,14 @@ fn write(
     let commands = commands.collect::<Result<Vec<_>, _>>()?;
     let needed = pipeline.routed.needed;
     let mut replies = Vec::new();
-    let mut ended = connection.pipeline(&commands, true, &mut replies);
-    if ended.is_ok() && needed > 1 {
-        ended = wait_for_replicas(connection, access, needed);
+    let mut outcome = connection.pipeline(&commands, true, &mut replies);
+    if outcome.is_ok() && needed > 1 {
+        outcome = wait_for_replicas(connection, access, needed);
     }
 
     for (at, &index) in pipeline.indices.iter().enumerate() {
         requests[index].note_node(&connection.node);
-        results[index] = match (replies.get(at), &ended) {
+        results[index] = match (replies.get(at), &outcome) {
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
             // The reply is missing, or WAIT did not confirm the write.
@@ -104,6 +109,7 @@ fn write(
                 Some(Err(unconfirmed(&connection.node, UNEXPECTED, true)))
             }
             (reply, _) => {
+                // `SET NX` returns null for an existing key, and `DEL` returns 1.
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));
                 let acks = vec![connection.node.name.clone()];
@@ -112,7 +118,7 @@ fn write(
             }
         };
     }
-    ended
+    outcome
 }
 
 /// Reads values with their TTLs, and fills in `results` for the reads that succeed.
@@ -167,6 +173,7 @@ fn group_by_size(
     connection.pipeline(&commands, false, &mut replies)?;
 
     let mut groups: Vec<Vec<usize>> = Vec::new();
+    // The bytes that still fit into the last group.
     let mut free = 0;
     for (&index, reply) in indices.iter().zip(replies) {
         let Reply::Integer(size) = reply else { continue };

@@ -32,9 +32,9 @@ pub struct Arcs {
 
 impl Dial {
     pub fn new(members: &[RingMember], replicas: u8) -> Dial {
-        let plain: Vec<_> = members.iter().map(|it| it.member.clone()).collect();
-        let ring = Ring::from_members(&plain, replicas);
-        let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
+        let ring_members: Vec<_> = members.iter().map(|node| node.member.clone()).collect();
+        let ring = Ring::from_members(&ring_members, replicas);
+        let members = members.iter().map(|node| (node.member.id, node.clone())).collect();
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
 
@@ -44,7 +44,7 @@ impl Dial {
     }
 
     pub(super) fn name(&self, node: NodeId) -> &str {
-        self.members.get(&node).map_or("", |it| &it.member.label)
+        self.members.get(&node).map_or("", |node| &node.member.label)
     }
 
     pub(super) fn hue(&self, node: NodeId) -> Option<u8> {
@@ -57,9 +57,10 @@ impl Dial {
 
     /// Returns the range that ends at token `index`, in turns. The first range starts below zero.
     pub(super) fn range(&self, index: usize) -> (f64, f64) {
-        let count = self.tokens.len();
-        let from = turn(self.tokens[(index + count - 1) % count].0);
-        (if index == 0 { from - 1.0 } else { from }, turn(self.tokens[index].0))
+        let turn_of = |index: usize| turn(self.tokens[index].0);
+        let from =
+            if index == 0 { turn_of(self.tokens.len() - 1) - 1.0 } else { turn_of(index - 1) };
+        (from, turn_of(index))
     }
 
     pub(super) fn has_beads(&self) -> bool {
@@ -72,6 +73,7 @@ impl Dial {
         if self.has_beads() {
             let turns: Vec<_> = self.tokens.iter().map(|(token, _)| turn(*token)).collect();
             for ((token, node), place) in self.tokens.iter().zip(bead_places(&turns)) {
+                // Cut the ring at the token, to separate adjacent ranges.
                 let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0]
                     .map(|radius| polar(turn(*token), radius));
                 drawing.stroke("sheet", 1.5, &line(&cut));
@@ -160,34 +162,34 @@ impl Dial {
 /// The space that the name of a key takes.
 struct PlacedName {
     radius: f64,
-    /// Its middle, in turns.
-    at: f64,
+    /// The position of its middle, in turns.
+    middle: f64,
     /// Half its length, in turns.
-    half: f64,
+    half_length: f64,
 }
 
 /// Writes key names along the ring in two lanes, skipping those that do not fit.
 fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
-    let mut taken: Vec<PlacedName> = Vec::new();
+    let mut placed: Vec<PlacedName> = Vec::new();
     for key in keys {
         let name = short(key.bytes(), 12);
-        let at = turn(key.token());
-        let half = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
+        let middle = turn(key.token());
+        let half_length = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
         let overlaps = |other: &PlacedName| {
             // Measure the shorter way around the ring.
-            let distance = 0.5 - ((at - other.at).abs() - 0.5).abs();
-            distance < half + other.half
+            let distance = 0.5 - ((middle - other.middle).abs() - 0.5).abs();
+            distance < half_length + other.half_length
         };
         let is_free =
-            |radius: &f64| !taken.iter().any(|other| other.radius == *radius && overlaps(other));
+            |radius: &f64| !placed.iter().any(|other| other.radius == *radius && overlaps(other));
         let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else {
             continue;
         };
-        taken.push(PlacedName { radius, at, half });
+        placed.push(PlacedName { radius, middle, half_length });
 
         // Flip text in the lower half, where it would be upside down.
         let (angle, y) =
-            if (0.25..0.75).contains(&at) { (at - 0.5, radius) } else { (at, -radius) };
+            if (0.25..0.75).contains(&middle) { (middle - 0.5, radius) } else { (middle, -radius) };
         drawing.add(&format!(r#"<g transform="rotate({:.1})">"#, 360.0 * angle));
         drawing.text((0.0, y), "minor centred dim", &name);
         drawing.add("</g>");
@@ -210,6 +212,7 @@ pub(super) fn dot(token: Token) -> String {
     dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * f64::from((token.0 >> 24) as u8) / 255.0)
 }
 
+/// Returns a path of zero length, which a round line cap turns into a dot.
 fn dot_at(token: Token, radius: f64) -> String {
     line(&[polar(turn(token), radius)]) + "h0"
 }
@@ -226,19 +229,24 @@ pub(super) fn dot_size(dots: usize) -> f64 {
 /// keep their order.
 pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
     // Unroll the circle at its widest gap.
-    let gap_before = |index: &usize| {
-        (turns[*index] - turns[(index + turns.len() - 1) % turns.len()]).rem_euclid(1.0)
+    let count = turns.len();
+    let gap_before = |index: usize| {
+        let previous = (index + count - 1) % count;
+        (turns[index] - turns[previous]).rem_euclid(1.0)
     };
-    let Some(first) = (0..turns.len()).max_by(|a, b| gap_before(a).total_cmp(&gap_before(b)))
-    else {
+    let Some(first) = (0..count).max_by(|&a, &b| gap_before(a).total_cmp(&gap_before(b))) else {
         return Vec::new();
     };
-    let mut opened = turns[first..].to_vec();
-    opened.extend(turns[..first].iter().map(|turn| turn + 1.0));
+    let mut unrolled = turns[first..].to_vec();
+    unrolled.extend(turns[..first].iter().map(|turn| turn + 1.0));
 
+    // Spread the beads over one turn that starts in the middle of that gap. Half a bead gap at each
+    // end keeps the first and the last bead apart.
     let gap = BEAD_GAP / (TAU * BEAD_ORBIT);
-    let cut = (opened[0] + opened[opened.len() - 1] - 1.0) / 2.0;
-    let mut places = spread(&opened, gap, cut + gap / 2.0, cut + 1.0 - gap / 2.0);
+    let cut = (unrolled[0] + unrolled[count - 1] - 1.0) / 2.0;
+    let mut places = spread(&unrolled, gap, cut + gap / 2.0, cut + 1.0 - gap / 2.0);
+
+    // Restore the order of `turns`.
     places.rotate_right(first);
     places
 }
@@ -247,22 +255,25 @@ pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
 pub(super) fn bead_on_stalk(
     drawing: &mut Drawing,
     (token, place): (f64, f64),
-    node: &str,
+    name: &str,
     hue: Option<u8>,
     is_hollow: bool,
 ) {
     let edge = RADIUS + WIDTH / 2.0;
     let stalk = [polar(token, edge), polar(token, edge + 3.0), polar(place, BEAD_ORBIT - 8.0)];
     drawing.stroke(&hue_class(hue), 1.5, &line(&stalk));
-    drawing.bead(polar(place, BEAD_ORBIT), node, hue, is_hollow);
+    drawing.bead(polar(place, BEAD_ORBIT), name, hue, is_hollow);
 }
 
+/// The radius and the line width of the ring.
 pub(super) const RADIUS: f64 = 156.0;
 pub(super) const WIDTH: f64 = 16.0;
+/// The radius of the circle on which the beads lie.
 pub(super) const BEAD_ORBIT: f64 = 186.0;
 /// The minimum distance between bead centres, so that their labels fit.
 pub(super) const BEAD_GAP: f64 = 30.0;
 pub(super) const MAX_BEADS: usize = 24;
 pub(super) const MAX_ARCS: usize = 2_048;
+/// The radii between which the dots lie.
 const INNER_DOTS: f64 = 104.0;
 const OUTER_DOTS: f64 = 135.0;

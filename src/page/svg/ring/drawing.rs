@@ -48,13 +48,13 @@ impl Drawing {
     }
 
     /// Draws the disc that stands for a node or for one of its tokens: its hue, with its number.
-    pub fn bead(&mut self, at: Point, node: &str, hue: Option<u8>, is_hollow: bool) {
+    pub fn bead(&mut self, at: Point, name: &str, hue: Option<u8>, is_hollow: bool) {
         let hue = hue_class(hue);
         let (disc, ink) =
             if is_hollow { ("outline", "ink".to_owned()) } else { ("fill", format!("on-{hue}")) };
         self.circle(at, BEAD_RADIUS, &format!("{disc} {hue}"));
-        let size = if initials(node).len() > 2 { "tiny" } else { "minor" };
-        self.text(at, &format!("{size} bold centred {ink}"), initials(node));
+        let size = if initials(name).len() > 2 { "tiny" } else { "minor" };
+        self.text(at, &format!("{size} bold centred {ink}"), initials(name));
     }
 
     /// Draws the diamond that stands for the key in focus.
@@ -63,6 +63,7 @@ impl Drawing {
     }
 }
 
+/// Returns the CSS class of a hue. No hue means grey.
 pub fn hue_class(hue: Option<u8>) -> String {
     format!("h{}", hue.unwrap_or(0))
 }
@@ -80,6 +81,7 @@ pub fn turn(token: Token) -> f64 {
     token.0 as f64 / u64::MAX as f64
 }
 
+/// Returns the point at `turn` on a circle around the centre.
 pub fn polar(turn: f64, radius: f64) -> Point {
     let (sin, cos) = libm::sincos(turn * TAU);
     (radius * sin, -radius * cos)
@@ -112,22 +114,39 @@ pub fn arc(from: f64, to: f64, radius: f64) -> String {
 /// Subtracting the gaps reduces this to isotonic regression, so descending runs are replaced with
 /// their mean (pool adjacent violators: Ayer et al., 1955).
 pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
-    // The sum and the length of each run.
-    let mut runs: Vec<(f64, usize)> = Vec::new();
-    let mean = |(sum, length): (f64, usize)| sum / length as f64;
+    // Without the gaps, the places must ascend. Merge each with the runs before it until they do.
+    let mut runs: Vec<Run> = Vec::new();
     for (nth, place) in places.iter().enumerate() {
-        let mut run = (place - gap * nth as f64, 1);
-        while let Some((sum, length)) = runs.pop_if(|before| mean(*before) > mean(run)) {
-            run = (run.0 + sum, run.1 + length);
+        let mut run = Run { sum: place - gap * nth as f64, length: 1 };
+        while let Some(previous) = runs.pop_if(|previous| previous.mean() > run.mean()) {
+            run.sum += previous.sum;
+            run.length += previous.length;
         }
         runs.push(run);
     }
 
+    // Keep each run within the bounds, and put the gaps back.
     let highest = high - gap * places.len().saturating_sub(1) as f64;
-    let means = runs
-        .into_iter()
-        .flat_map(|run| std::iter::repeat_n(mean(run).min(highest).max(low), run.1));
-    means.enumerate().map(|(nth, mean)| mean + gap * nth as f64).collect()
+    let mut result = Vec::new();
+    for run in runs {
+        let mean = run.mean().min(highest).max(low);
+        for _ in 0..run.length {
+            result.push(mean + gap * result.len() as f64);
+        }
+    }
+    result
+}
+
+/// Adjacent places that [`spread`] moves together.
+struct Run {
+    sum: f64,
+    length: usize,
+}
+
+impl Run {
+    fn mean(&self) -> f64 {
+        self.sum / self.length as f64
+    }
 }
 
 pub const BEAD_RADIUS: f64 = 11.0;

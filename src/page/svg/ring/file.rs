@@ -2,7 +2,9 @@
 
 use kvsim_core::types::Key;
 use kvsim_core::types::prose::list;
-use kvsim_sim::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
+use kvsim_sim::api::recording::{
+    KeySample, MarkKind, Movement, RecordedEvent, Recording, RingMember,
+};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{NodeReport, NodeState};
 use kvsim_sim::cluster::Cluster;
@@ -31,6 +33,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
         None => &[],
     };
 
+    // With a key, the title names its replicas, and the size moves to the subtitle.
     let size = format!(
         "{}, {}",
         counted(members.len() as u64, "node"),
@@ -53,53 +56,56 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let mut drawing = Drawing::default();
     heading(&mut drawing, 0.0, &title, &subtitle);
     let dots = dial.dots(&KeySample::new(&world.stored_keys().keys));
-    let layers = [&*dial.arcs().svg, &dots, walk.as_ref().map_or("", |walk| &walk.svg)];
-    place(&mut drawing, (250.0, 305.0), 1.0, &layers.concat());
+    let mut layers = dial.arcs().svg + &dots;
+    if let Some(walk) = &walk {
+        layers += &walk.svg;
+    }
+    place(&mut drawing, (250.0, 305.0), 1.0, &layers);
 
     // Stack the cards to the right of the ring.
     let nodes = cluster.inspect().nodes();
-    let most = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
+    let most_copies = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
     let mut y = 100.0;
     let mut hidden = 0;
     for RingMember { member, hue } in &members {
-        let rank = replicas.iter().position(|(name, _)| *name == *member.label);
         let Some(node) = nodes.iter().find(|node| node.id == *member.label) else { continue };
-        let is_skipped = walk.as_ref().is_some_and(|walk| walk.skipped.contains(&node.id));
+        let rank = replicas.iter().position(|(name, _)| *name == node.id);
         if members.len() > MAX_CARDS && rank.is_none() {
             hidden += 1;
             continue;
         }
 
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
+        // A replica has the hue that the walk gave it.
         let hue = match rank {
             Some(rank) => Some(replicas[rank].1),
             None => *hue,
         };
-        let mut card = card(node, hue, rank, value.as_deref(), most);
-        if is_skipped {
+        let mut card = card(node, hue, rank, value.as_deref(), most_copies);
+        if walk.as_ref().is_some_and(|walk| walk.skipped.contains(&node.id)) {
             card.text((165.0, 18.0), "minor dim", "skipped: same zone");
         }
         place(&mut drawing, (500.0, y), 1.0, &card.0);
         y += 62.0;
     }
     if hidden > 0 {
-        let others = if replicas.is_empty() { "node" } else { "other node" };
+        let noun = if replicas.is_empty() { "node" } else { "other node" };
         drawing.text(
             (500.0, y + 14.0),
             "dim",
-            &format!("{} without a card", counted(hidden, others)),
+            &format!("{} without a card", counted(hidden, noun)),
         );
     }
-    sheet((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
+    document((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
 }
 
-/// Draws a node's card with its copy count. A full bar represents `most` copies.
+/// Draws a node's card with its copy count. A full bar represents `most_copies` copies.
 fn card(
     node: &NodeReport,
     hue: Option<u8>,
     rank: Option<usize>,
     value: Option<&[u8]>,
-    most: u64,
+    most_copies: u64,
 ) -> Drawing {
     let mut card = Drawing::default();
     let border = if rank.is_some() { "outline ink" } else { "outline rule" };
@@ -116,6 +122,7 @@ fn card(
         card.text((302.0 - width / 2.0, 18.0), "bold centred sheet", &text);
     }
 
+    // The bar is shorter if the zone shares its row.
     let mut longest_bar = 170.0;
     if let Some(zone) = &node.zone {
         let name = short(zone.name().as_bytes(), 10);
@@ -123,7 +130,7 @@ fn card(
         longest_bar = 100.0;
     }
     if node.state == NodeState::Up {
-        let length = longest_bar * node.keys as f64 / most as f64;
+        let length = longest_bar * node.keys as f64 / most_copies as f64;
         card.rectangle((10.0, 37.0), (length, 7.0), 3.5, &format!("fill {}", hue_class(hue)));
         card.text((18.0 + length, 41.0), "minor dim", &counted(node.keys, "copy"));
     } else {
@@ -135,14 +142,7 @@ fn card(
 /// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if it had
 /// only a few keys.
 pub fn last_movement(recording: &Recording) -> Option<String> {
-    let events = recording.events.iter().rev().map(|timed| &timed.event);
-    // This mark is the start of a change.
-    let mut last_change = events
-        .take_while(|event| !matches!(event, RecordedEvent::Mark { kind: MarkKind::Ring, .. }));
-    let panels = last_change.find_map(|event| match event {
-        RecordedEvent::Moved { movement, .. } => Some(panels(movement)),
-        _ => None,
-    })?;
+    let panels = panels(find_last_movement(recording)?);
 
     let mut drawing = Drawing::default();
     let strip_top = 490.0 + panels[0].flow_size.1;
@@ -161,26 +161,42 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
             drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
         }
     }
-    Some(sheet((PANEL_WIDTH * panels.len() as f64, height), &panels[0].title, &drawing))
+    Some(document((PANEL_WIDTH * panels.len() as f64, height), &panels[0].title, &drawing))
+}
+
+/// Returns the movement of the last ring change, if one was recorded for it.
+fn find_last_movement(recording: &Recording) -> Option<&Movement> {
+    for timed in recording.events.iter().rev() {
+        match &timed.event {
+            RecordedEvent::Moved { movement, .. } => return Some(movement),
+            // This mark is the start of the change. Any earlier movement belongs to another one.
+            RecordedEvent::Mark { kind: MarkKind::Ring, .. } => return None,
+            _ => {}
+        }
+    }
+    None
 }
 
 fn heading(drawing: &mut Drawing, left: f64, title: &str, subtitle: &str) {
-    // Shrink long lines, because SVG does not wrap text.
-    let scale = |text: &str, most: f64| (most / text.chars().count() as f64).min(1.0);
-    for (y, class, text, most) in
-        [(34.0, "major bold ink", title, 37.0), (60.0, "dim", subtitle, 62.0)]
-    {
-        let mut line = Drawing::default();
-        line.text((0.0, 0.0), class, text);
-        place(drawing, (left + 24.0, y), scale(text, most), &line.0);
-    }
+    fitted_text(drawing, (left + 24.0, 34.0), "major bold ink", title, 37.0);
+    fitted_text(drawing, (left + 24.0, 60.0), "dim", subtitle, 62.0);
 }
 
+/// Writes a line, and shrinks it if it exceeds `max_chars`, because SVG does not wrap text.
+fn fitted_text(drawing: &mut Drawing, at: Point, class: &str, text: &str, max_chars: f64) {
+    let mut line = Drawing::default();
+    line.text((0.0, 0.0), class, text);
+    let scale = (max_chars / text.chars().count() as f64).min(1.0);
+    place(drawing, at, scale, &line.0);
+}
+
+/// Adds `elements`, moved and scaled.
 fn place(drawing: &mut Drawing, (x, y): Point, scale: f64, elements: &str) {
     drawing.add(&format!("<g transform=\"translate({x} {y}) scale({scale:.2})\">{elements}</g>\n"));
 }
 
-fn sheet((width, height): Point, title: &str, Drawing(elements): &Drawing) -> String {
+/// Returns the whole file for a drawing.
+fn document((width, height): Point, title: &str, Drawing(elements): &Drawing) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
          width=\"{width}\" role=\"img\" class=\"figure\">\n\

@@ -13,6 +13,7 @@ use crate::page::svg::short;
 pub struct Card {
     pub name: String,
     pub hue: Option<u8>,
+    /// False for a group.
     pub is_node: bool,
     /// True if it joins or leaves.
     pub is_changed: bool,
@@ -21,8 +22,10 @@ pub struct Card {
 /// The keys of each card, under one placement.
 pub struct Flow<'a> {
     cards: &'a [Card],
+    /// The number of keys that keep their primary, by card.
     stayed: Vec<u64>,
-    /// The keys that move from one card to another, or within a group.
+    /// The number of keys that move, by source and target card. These are equal for a move within a
+    /// group.
     ribbons: BTreeMap<(usize, usize), u64>,
 }
 
@@ -35,7 +38,7 @@ impl<'a> Flow<'a> {
     ) -> Flow<'a> {
         let mut flow = Flow { cards, stayed: vec![0; cards.len()], ribbons: BTreeMap::new() };
         for ((old, new), keys) in pairs {
-            let Some((from, to)) = card_of.get(old).zip(card_of.get(new)) else { continue };
+            let (Some(from), Some(to)) = (card_of.get(old), card_of.get(new)) else { continue };
             if old == new {
                 flow.stayed[*from] += keys;
             } else {
@@ -59,41 +62,41 @@ impl<'a> Flow<'a> {
 
     /// Returns the numbers of keys that leave a card and that reach it.
     fn traffic(&self, card: usize) -> (u64, u64) {
-        let mut gone = 0;
-        let mut come = 0;
+        let mut outgoing = 0;
+        let mut incoming = 0;
         for (&(from, to), keys) in &self.ribbons {
             if from == card {
-                gone += keys;
+                outgoing += keys;
             }
             if to == card {
-                come += keys;
+                incoming += keys;
             }
         }
-        (gone, come)
+        (outgoing, incoming)
     }
 
     /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica,
     /// primaries are just keys.
     pub fn draw(&self, all: &[Flow], has_one_replica: bool) -> Drawing {
         // The busiest card sets the scale of the ribbons, and the fullest that of the bars.
-        let mut busiest: u64 = 1;
-        let mut fullest: u64 = 1;
+        let mut max_traffic: u64 = 1;
+        let mut max_keys: u64 = 1;
         for flow in all {
             for (card, stayed) in flow.stayed.iter().enumerate() {
-                let (gone, come) = flow.traffic(card);
-                busiest = busiest.max(gone + come);
-                fullest = fullest.max(gone + stayed + come);
+                let (outgoing, incoming) = flow.traffic(card);
+                max_traffic = max_traffic.max(outgoing + incoming);
+                max_keys = max_keys.max(outgoing + stayed + incoming);
             }
         }
 
         let mut drawing = Drawing::default();
-        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / busiest as f64);
+        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / max_traffic as f64);
 
         // The bars use the width left by the longest count label.
-        let bar_width = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest).len() as f64).max(40.0);
+        let bar_width = (CARD_WIDTH - 52.0 - 20.0 * grouped(max_keys).len() as f64).max(40.0);
         let unit = if has_one_replica { "keys" } else { "primaries" };
         for card in 0..self.cards.len() {
-            self.draw_card(&mut drawing, card, bar_width / fullest as f64, unit);
+            self.draw_card(&mut drawing, card, bar_width / max_keys as f64, unit);
         }
 
         let y = PITCH * self.cards.len() as f64 + LEGEND / 2.0;
@@ -112,10 +115,11 @@ impl<'a> Flow<'a> {
         drawing
     }
 
+    /// Draws a card with a bar of its keys. `scale` is the bar's width per key.
     fn draw_card(&self, drawing: &mut Drawing, index: usize, scale: f64, unit: &str) {
         let Card { name, hue, is_node, is_changed } = &self.cards[index];
         let stayed = self.stayed[index];
-        let (gone, come) = self.traffic(index);
+        let (outgoing, incoming) = self.traffic(index);
         let top = middle(index) - CARD_HEIGHT / 2.0;
 
         if *is_node {
@@ -127,13 +131,16 @@ impl<'a> Flow<'a> {
         drawing.rectangle((1.0, top), (CARD_WIDTH - 1.0, CARD_HEIGHT), 8.0, border);
         drawing.bead((19.0, top + 18.0), if *is_node { name } else { "" }, *hue, false);
         drawing.text((36.0, top + 18.0), "bold ink", &short(name.as_bytes(), 13));
-        let counts = format!("{} → {}", grouped(stayed + gone), grouped(stayed + come));
+        let counts = format!("{} → {}", grouped(stayed + outgoing), grouped(stayed + incoming));
         drawing.text((CARD_WIDTH - 9.0, top + 41.0), "bold right ink counts", &counts);
         drawing.text((CARD_WIDTH - 9.0, top + 18.0), "minor right dim", unit);
 
-        let arrive = format!("fill grows {}", hue_class(*hue));
+        // The bar has three parts: the keys that leave, that stay and that arrive.
+        let incoming_class = format!("fill grows {}", hue_class(*hue));
         let mut x = 10.0;
-        for (keys, class) in [(gone, "outline dim"), (stayed, "fill h0"), (come, &arrive)] {
+        for (keys, class) in
+            [(outgoing, "outline dim"), (stayed, "fill h0"), (incoming, &incoming_class)]
+        {
             if keys > 0 {
                 drawing.rectangle((x, top + 36.0), (keys as f64 * scale, 10.0), 0.0, class);
             }
@@ -142,41 +149,53 @@ impl<'a> Flow<'a> {
         drawing.add("</g>");
     }
 
-    /// Returns each ribbon's start and end y-coordinates, stacked to reduce crossings.
-    fn ends(&self, scale: f64) -> BTreeMap<(usize, usize), [f64; 2]> {
-        let mut ends: BTreeMap<(usize, usize), [f64; 2]> = BTreeMap::new();
+    /// Returns where each ribbon touches its two cards. The ends at a card are stacked to reduce
+    /// crossings.
+    fn spans(&self, scale: f64) -> BTreeMap<(usize, usize), Span> {
+        let mut spans: BTreeMap<(usize, usize), Span> = BTreeMap::new();
         for card in 0..self.cards.len() {
-            let mut own = Vec::new();
+            let mut ends = Vec::new();
             for (&pair @ (from, to), &keys) in &self.ribbons {
                 if from == card {
-                    own.push(RibbonEnd { pair, other: to, side: 0, keys });
+                    ends.push(RibbonEnd { pair, other: to, is_tip: false, keys });
                 }
                 if to == card {
-                    own.push(RibbonEnd { pair, other: from, side: 1, keys });
+                    ends.push(RibbonEnd { pair, other: from, is_tip: true, keys });
                 }
             }
             // Ribbons to the cards above come first, nearest on top. Opposite ribbons are nested.
-            own.sort_by_key(|end| (end.other > card, Reverse(end.other), end.side));
+            ends.sort_by_key(|end| (end.other > card, Reverse(end.other), end.is_tip));
 
-            let (gone, come) = self.traffic(card);
-            let mut y = middle(card) - (gone + come) as f64 * scale / 2.0;
-            for RibbonEnd { pair, side, keys, .. } in own {
-                ends.entry(pair).or_default()[side] = y + keys as f64 * scale / 2.0;
-                y += keys as f64 * scale;
+            // Centre the stack on the card.
+            let (outgoing, incoming) = self.traffic(card);
+            let mut y = middle(card) - (outgoing + incoming) as f64 * scale / 2.0;
+            for RibbonEnd { pair, is_tip, keys, .. } in ends {
+                let width = keys as f64 * scale;
+                let span = spans.entry(pair).or_default();
+                if is_tip {
+                    span.end = y + width / 2.0;
+                } else {
+                    span.start = y + width / 2.0;
+                }
+                y += width;
             }
         }
-        ends
+        spans
     }
 
     /// Draws each ribbon in the hue of its receiver. Its width is its number of keys times `scale`.
     fn draw_ribbons(&self, drawing: &mut Drawing, scale: f64) {
-        let mut labels = Drawing::default();
-        let tallest = PITCH * (self.cards.len() - 1).max(2) as f64;
-        for (pair @ (from, to), [start, end]) in self.ends(scale) {
+        // The counts are added last, so that no ribbon covers them.
+        let mut counts = Drawing::default();
+        let max_height = PITCH * (self.cards.len() - 1).max(2) as f64;
+        for (pair @ (from, to), Span { start, end }) in self.spans(scale) {
             let keys = self.ribbons[&pair];
+            // Round the width to tenths, and keep a thin ribbon visible.
             let width = (keys as f64 * scale * 10.0).round().max(8.0) / 10.0;
+
+            // A ribbon is half an ellipse to the right of the cards. A taller one bulges further.
             let height = (end - start).abs();
-            let bulge = (MAX_BULGE * (height / tallest).min(1.0)).max(height.min(24.0) / 2.0);
+            let bulge = (MAX_BULGE * (height / max_height).min(1.0)).max(height.min(24.0) / 2.0);
             let edge = CARD_WIDTH;
             let x = edge + TIP;
             // The flag of an SVG arc that turns clockwise.
@@ -186,38 +205,34 @@ impl<'a> Flow<'a> {
                 height / 2.0
             );
 
-            let (giver, taker) = (&self.cards[from], &self.cards[to]);
-            drawing.add(&format!(r#"<g class="{}">"#, hue_class(taker.hue)));
-            drawing.add(&format!(
-                "<title>{} → {}: {}</title>",
-                giver.name,
-                taker.name,
-                counted(keys, "key")
-            ));
+            // Draw the ribbon with its tooltip and its tip.
+            let (donor, receiver) = (&self.cards[from], &self.cards[to]);
+            let tooltip = format!("{} → {}: {}", donor.name, receiver.name, counted(keys, "key"));
+            drawing.add(&format!(r#"<g class="{}">"#, hue_class(receiver.hue)));
+            drawing.add(&format!("<title>{tooltip}</title>"));
             drawing.add(&format!(
                 r#"<path class="stroke ribbon" pathLength="1" stroke-width="{width}" d="{data}"/>"#
             ));
             let half = (width / 2.0).max(2.5);
             drawing.polygon("tip", &[(edge, end), (x + 0.3, end - half), (x + 0.3, end + half)]);
+            drawing.add(&travelling_dots(&data, width));
+            drawing.add("</g>");
 
-            // The page animates these dots along the ribbon. They are invisible otherwise.
-            let dots = (width / 1.5).ceil() as usize;
-            let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
-            let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);
-            drawing.add(&format!(
-                r#"<path class="stroke round travels" pathLength="1" {style} d="{data}"/></g>"#
-            ));
-
+            // Show the counts only if there are few ribbons.
             if self.ribbons.len() < self.cards.len() {
-                labels.text(
-                    (x + bulge + width / 2.0 + 3.0, (start + end) / 2.0),
-                    "minor bold halo ink",
-                    &grouped(keys),
-                );
+                let at = (x + bulge + width / 2.0 + 3.0, (start + end) / 2.0);
+                counts.text(at, "minor bold halo ink", &grouped(keys));
             }
         }
-        drawing.add(&labels.0);
+        drawing.add(&counts.0);
     }
+}
+
+/// The y-coordinates of a ribbon's start and of its tip.
+#[derive(Default)]
+struct Span {
+    start: f64,
+    end: f64,
 }
 
 /// The place where a ribbon touches a card.
@@ -226,9 +241,19 @@ struct RibbonEnd {
     pair: (usize, usize),
     /// The card at the other end.
     other: usize,
-    /// 0 for the start of the ribbon, and 1 for its tip.
-    side: usize,
+    /// True where the ribbon arrives.
+    is_tip: bool,
     keys: u64,
+}
+
+/// Returns the dots that the page animates along a ribbon with the path `data`. They are invisible
+/// otherwise.
+fn travelling_dots(data: &str, ribbon_width: f64) -> String {
+    // Each dot is a dash of zero length.
+    let dots = (ribbon_width / 1.5).ceil() as usize;
+    let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
+    let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);
+    format!(r#"<path class="stroke round travels" pathLength="1" {style} d="{data}"/>"#)
 }
 
 /// Returns the y-coordinate of a card's centre.

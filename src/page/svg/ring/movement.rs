@@ -42,20 +42,21 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
     let change = Change::new(movement);
     let primaries = &movement.primaries;
     let (cards, card_of) = change.cards();
-    let flows =
-        [&primaries.on_ring, &primaries.by_modulo].map(|pairs| Flow::new(&cards, &card_of, pairs));
-    let flows = if movement.is_comparable { &flows[..] } else { &flows[..1] };
+    let mut flows = vec![Flow::new(&cards, &card_of, &primaries.on_ring)];
+    if movement.is_comparable {
+        flows.push(Flow::new(&cards, &card_of, &primaries.by_modulo));
+    }
 
     let mut panels = Vec::new();
-    for (nth, flow) in flows.iter().enumerate() {
+    for (placement, flow) in flows.iter().enumerate() {
         let Parts { title, subtitle, reason, strip, mut dial } =
-            if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
-        change.dots(&mut dial, nth);
+            if placement == ON_RING { change.on_ring(flow) } else { change.by_modulo(flow) };
+        change.dots(&mut dial, placement);
 
         let share = percent(flow.moved() as f64 / flow.keys() as f64);
         dial.text((0.0, -10.0), "huge bold centred ink", &share);
-        let what = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
-        dial.text((0.0, 28.0), "centred dim", what);
+        let caption = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
+        dial.text((0.0, 28.0), "centred dim", caption);
 
         panels.push(Panel {
             title,
@@ -64,7 +65,7 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
             strip: strip.map(|strip| strip.draw(&change.dials).0).unwrap_or_default(),
             strip_size: STRIP_SIZE,
             dial: dial.0,
-            flow: flow.draw(flows, movement.replicas == 1).0,
+            flow: flow.draw(&flows, movement.replicas == 1).0,
             flow_size: flow.size(),
         });
     }
@@ -80,14 +81,15 @@ struct Parts {
     dial: Drawing,
 }
 
+/// A join or a removal that is being drawn.
 struct Change<'a> {
     movement: &'a Movement,
     is_join: bool,
     /// The rings before and after.
     dials: [Dial; 2],
     /// The members of the larger ring, in the order of their numbers.
-    everyone: Vec<&'a RingMember>,
-    /// Those that join or leave.
+    members: Vec<&'a RingMember>,
+    /// The members that join or leave.
     changed: Vec<&'a RingMember>,
 }
 
@@ -96,86 +98,86 @@ impl Change<'_> {
         let Movement { before, after, .. } = movement;
         let is_join = after.len() > before.len();
         let (smaller, larger) = if is_join { (before, after) } else { (after, before) };
-        let mut everyone: Vec<&RingMember> = larger.iter().collect();
-        everyone.sort_by_key(|it| it.member.id);
-        let changed = everyone.iter().copied().filter(|it| !smaller.contains(it)).collect();
+        let mut members: Vec<&RingMember> = larger.iter().collect();
+        members.sort_by_key(|node| node.member.id);
+        let changed = members.iter().copied().filter(|node| !smaller.contains(node)).collect();
         let dials = [before, after].map(|members| Dial::new(members, 1));
-        Change { movement, is_join, dials, everyone, changed }
+        Change { movement, is_join, dials, members, changed }
     }
 
+    /// Returns true if the cluster has too many nodes to give each its own hue.
     fn is_large(&self) -> bool {
-        self.everyone.iter().all(|it| it.hue.is_none())
+        self.members.iter().all(|node| node.hue.is_none())
     }
 
     fn has_changed(&self, node: NodeId) -> bool {
-        self.changed.iter().any(|it| it.member.id == node)
+        self.changed.iter().any(|other| other.member.id == node)
     }
 
     /// In a large cluster, the nodes that join or leave share one hue, and all others another.
     fn hue(&self, node: NodeId) -> Option<u8> {
-        let own = self.everyone.iter().find(|it| it.member.id == node)?.hue;
-        own.or(Some(if self.has_changed(node) { 5 } else { 1 }))
+        let member = self.members.iter().find(|other| other.member.id == node)?;
+        let shared_hue = if self.has_changed(node) { 5 } else { 1 };
+        Some(member.hue.unwrap_or(shared_hue))
     }
 
     /// Returns the cards and each node's card index. A large cluster has two: unchanged and changed
     /// nodes.
     fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
         let groups: Vec<Vec<&RingMember>> = if self.is_large() {
-            let others = self.everyone.iter().copied().filter(|it| !self.has_changed(it.member.id));
+            let others =
+                self.members.iter().copied().filter(|node| !self.has_changed(node.member.id));
             vec![others.collect(), self.changed.clone()]
         } else {
-            self.everyone.iter().map(|it| vec![*it]).collect()
+            self.members.iter().map(|node| vec![*node]).collect()
         };
 
-        let card = |group: &Vec<&RingMember>| {
-            let first = &group[0].member;
-            let is_changed = self.has_changed(first.id);
-            let name = match (group.len(), is_changed) {
-                (1, _) => first.label.to_string(),
-                (count, true) => format!("{count} nodes"),
-                (count, false) => format!("{count} others"),
-            };
-            Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
-        };
-
+        let mut cards = Vec::new();
         let mut card_of = BTreeMap::new();
-        for (nth, group) in groups.iter().enumerate() {
-            card_of.extend(group.iter().map(|it| (it.member.id, nth)));
+        for (index, group) in groups.iter().enumerate() {
+            cards.push(self.card(group));
+            card_of.extend(group.iter().map(|node| (node.member.id, index)));
         }
-        (groups.iter().map(card).collect(), card_of)
+        (cards, card_of)
     }
 
-    fn on_ring(&self, flow: &Flow) -> Parts {
-        let names: Vec<_> = self.changed.iter().map(|it| &*it.member.label).collect();
-        let who = if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
-        let (verb, direction) = match (self.is_join, names.len()) {
-            (true, _) => ("joins", "to"),
-            (false, 1) => ("leaves", "from"),
-            (false, _) => ("leave", "from"),
+    /// Returns the card of one node, or of several that are all changed or all unchanged.
+    fn card(&self, group: &[&RingMember]) -> Card {
+        let first = &group[0].member;
+        let is_changed = self.has_changed(first.id);
+        let name = match group.len() {
+            1 => first.label.to_string(),
+            count if is_changed => format!("{count} nodes"),
+            count => format!("{count} others"),
         };
-        let Movement { replicas, copies: (copied, copies), .. } = *self.movement;
-        let what = match (replicas == 1, flow.moved() == 1) {
-            (true, true) => "moves",
-            (true, false) => "move",
-            (false, true) => "gets a new primary",
-            (false, false) => "get a new primary",
-        };
-        let title = format!(
-            "{who} {verb}: {} of {} {what}",
-            grouped(flow.moved()),
-            counted(flow.keys(), "key")
-        );
+        Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
+    }
 
-        let mut subtitle = format!("On the ring, keys move only {direction} {who}.");
-        if replicas > 1 {
-            subtitle += &format!(" Of {}, {} moved.", counted(copies, "copy"), grouped(copied));
+    /// Describes the change on the ring.
+    fn on_ring(&self, flow: &Flow) -> Parts {
+        let names: Vec<_> = self.changed.iter().map(|node| &*node.member.label).collect();
+        let subject =
+            if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
+        let verb =
+            if self.is_join { "joins" } else { inflect(names.len() as u64, "leaves", "leave") };
+        let Movement { replicas, lost_keys, copies: (moved_copies, copies), .. } = *self.movement;
+        let effect = if replicas == 1 {
+            inflect(flow.moved(), "moves", "move")
+        } else {
+            inflect(flow.moved(), "gets a new primary", "get a new primary")
+        };
+        let title = format!("{subject} {verb}: {} {effect}", moved_of_all(flow));
+
+        let direction = if self.is_join { "to" } else { "from" };
+        let mut subtitle = format!("On the ring, keys move only {direction} {subject}.");
+        if lost_keys > 0 {
+            let keys = counted(lost_keys, "key");
+            subtitle = format!("The newest version of {keys} was lost with {subject}.");
+        } else if replicas > 1 {
+            subtitle +=
+                &format!(" Of {}, {} moved.", counted(copies, "copy"), grouped(moved_copies));
         }
-        if self.movement.lost_keys > 0 {
-            subtitle = format!(
-                "The newest version of {} was lost with {who}.",
-                counted(self.movement.lost_keys, "key")
-            );
-        }
+
         let reason = if self.is_join {
             "A new virtual node takes over only the arc before it."
         } else {
@@ -185,17 +187,14 @@ impl Change<'_> {
         Parts { title, subtitle, reason, strip, dial: self.ranges() }
     }
 
+    /// Describes the same change under `hash mod N`.
     fn by_modulo(&self, flow: &Flow) -> Parts {
         let Movement { before, after, .. } = self.movement;
         let [old, new] = [before.len(), after.len()];
         let mut dial = Drawing::default();
         dial.stroke("rule", 1.5, &arc(0.0, 1.0, RADIUS));
         Parts {
-            title: format!(
-                "With hash mod N: {} of {}",
-                grouped(flow.moved()),
-                counted(flow.keys(), "key")
-            ),
+            title: format!("With hash mod N: {}", moved_of_all(flow)),
             subtitle: format!(
                 "From mod {old} to mod {new}, keys also move between the other nodes."
             ),
@@ -212,13 +211,15 @@ impl Change<'_> {
         let mut drawing = Drawing::default();
         drawing.stroke("h0 faint", WIDTH, &arc(0.0, 1.0, RADIUS));
 
+        // The ranges that move end at the tokens of the changed nodes. If there are very many, draw
+        // only a sample.
         let indices: Vec<usize> =
             (0..larger.tokens.len()).filter(|at| self.has_changed(larger.tokens[*at].1)).collect();
         let step = indices.len().div_ceil(MAX_ARCS).max(1);
 
         // The paths by hue.
-        let mut stripes: BTreeMap<Option<u8>, String> = BTreeMap::new();
-        let mut raised: BTreeMap<Option<u8>, String> = BTreeMap::new();
+        let mut old_paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
+        let mut new_paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
         for &index in indices.iter().step_by(step) {
             let (token, _) = larger.tokens[index];
             let old_hue = old.primary(token).and_then(|node| self.hue(node));
@@ -226,27 +227,23 @@ impl Change<'_> {
             let (from, to) = larger.range(index);
             // Widen tiny ranges to keep them visible.
             let from = from.min(to - 0.0006);
-            stripes.entry(old_hue).or_default().push_str(&arc(from, to, RADIUS - 6.0));
-            raised.entry(new_hue).or_default().push_str(&arc(from, to, RADIUS + 4.0));
+            old_paths.entry(old_hue).or_default().push_str(&arc(from, to, RADIUS - 6.0));
+            new_paths.entry(new_hue).or_default().push_str(&arc(from, to, RADIUS + 4.0));
         }
-        for (hue, data) in stripes {
+        for (hue, data) in old_paths {
             drawing.stroke(&hue_class(hue), 4.0, &data);
         }
-        for (hue, data) in raised {
+        for (hue, data) in new_paths {
             drawing.stroke(&format!("rises {}", hue_class(hue)), WIDTH - 2.0, &data);
         }
 
+        // Mark those tokens with beads, which are hollow for a node that leaves.
         if indices.len() <= MAX_BEADS {
-            let turns: Vec<_> = indices.iter().map(|index| turn(larger.tokens[*index].0)).collect();
-            for ((index, token), place) in indices.iter().zip(&turns).zip(bead_places(&turns)) {
-                let node = larger.tokens[*index].1;
-                bead_on_stalk(
-                    &mut drawing,
-                    (*token, place),
-                    larger.name(node),
-                    self.hue(node),
-                    !self.is_join,
-                );
+            let tokens: Vec<_> = indices.iter().map(|index| larger.tokens[*index]).collect();
+            let turns: Vec<_> = tokens.iter().map(|(token, _)| turn(*token)).collect();
+            for ((token, node), place) in tokens.into_iter().zip(bead_places(&turns)) {
+                let (name, hue) = (larger.name(node), self.hue(node));
+                bead_on_stalk(&mut drawing, (turn(token), place), name, hue, !self.is_join);
             }
         }
         drawing
@@ -283,3 +280,16 @@ impl Change<'_> {
         drawing.text((203.0, 196.0), "minor right dim", "grey keys stay");
     }
 }
+
+/// Returns the form of a verb that agrees with `count`.
+fn inflect(count: u64, singular: &'static str, plural: &'static str) -> &'static str {
+    if count == 1 { singular } else { plural }
+}
+
+/// Returns a text such as `25 of 100 keys`.
+fn moved_of_all(flow: &Flow) -> String {
+    format!("{} of {}", grouped(flow.moved()), counted(flow.keys(), "key"))
+}
+
+/// The index of the ring among the placements in [`Movement::dots`]. The other is `hash mod N`.
+const ON_RING: usize = 0;

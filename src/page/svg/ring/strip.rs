@@ -16,6 +16,8 @@ pub struct Strip {
     pub(super) columns: Vec<Column>,
 }
 
+/// Adjacent hashes that have the same primaries.
+#[derive(Clone, Copy)]
 pub(super) struct Column {
     /// Its number of hashes, in any unit.
     size: f64,
@@ -27,6 +29,34 @@ impl Column {
     fn moves(&self) -> bool {
         self.nodes[0] != self.nodes[1]
     }
+
+    /// Draws a cell for the old primary above one for the new, with an arrow if they differ.
+    fn draw(&self, drawing: &mut Drawing, dials: &[Dial; 2], left: f64, width: f64) {
+        let middle = left + width / 2.0;
+        // Leave a gap between adjacent cells.
+        let size = (width - f64::min(1.0, width / 2.0), 22.0);
+        for ((dial, node), top) in dials.iter().zip(self.nodes).zip([38.0, 74.0]) {
+            let hue = hue_class(dial.hue(node));
+            let fill = if self.moves() { "fill" } else { "fill faint" };
+            drawing.rectangle((left, top), size, 0.0, &format!("{fill} {hue}"));
+
+            // Name the node if the text fits.
+            let text = initials(dial.name(node));
+            if width > 3.0 + 8.0 * text.len() as f64 {
+                let ink = if self.moves() { format!("on-{hue}") } else { "ink".to_owned() };
+                drawing.text(
+                    (middle - 0.5, top + 11.0),
+                    &format!("minor bold centred {ink}"),
+                    text,
+                );
+            }
+        }
+
+        if self.moves() {
+            let half = f64::min(4.5, width * 0.4);
+            drawing.polygon("ink", &[(middle - half, 63.0), (middle + half, 63.0), (middle, 71.0)]);
+        }
+    }
 }
 
 impl Strip {
@@ -34,21 +64,24 @@ impl Strip {
     pub fn on_ring(dials: &[Dial; 2]) -> Option<Strip> {
         let larger = dials.iter().max_by_key(|dial| dial.tokens.len())?;
         let count = larger.tokens.len();
-        let column = |index: usize| {
-            let (from, to) = larger.range(index % count);
-            let (token, _) = larger.tokens[index % count];
-            Some(Column {
-                size: to - from,
-                nodes: [dials[0].primary(token)?, dials[1].primary(token)?],
-            })
-        };
-        let part = |first: usize| {
-            (first..first + count.min(RANGES)).map(column).collect::<Option<Vec<Column>>>()
-        };
+        let mut ranges = Vec::new();
+        for (index, &(token, _)) in larger.tokens.iter().enumerate() {
+            let (from, to) = larger.range(index);
+            let nodes = [dials[0].primary(token)?, dials[1].primary(token)?];
+            ranges.push(Column { size: to - from, nodes });
+        }
 
-        let parts =
-            (0..count).filter_map(part).filter(|columns| columns.get(1).is_some_and(Column::moves));
-        let columns = parts.max_by(|one, other| legibility(one).total_cmp(&legibility(other)))?;
+        // Among all parts of the ring whose second range moves, take the most legible one.
+        let mut parts = Vec::new();
+        for first in 0..count {
+            let indices = first..first + count.min(RANGES);
+            let part: Vec<Column> = indices.map(|index| ranges[index % count]).collect();
+            if part.get(1).is_some_and(Column::moves) {
+                parts.push(part);
+            }
+        }
+        let columns =
+            parts.into_iter().max_by(|one, other| legibility(one).total_cmp(&legibility(other)))?;
         let caption =
             if count <= RANGES { "the ring, unrolled" } else { "a part of the ring, unrolled" };
         Some(Strip { caption: caption.to_owned(), columns })
@@ -58,10 +91,11 @@ impl Strip {
     pub fn by_modulo(members: [&[RingMember]; 2]) -> Option<Strip> {
         // The order of `MemberSet::by_modulo`.
         let [old, new] = members.map(|members| {
-            let mut members: Vec<_> = members.iter().map(|it| &it.member).collect();
+            let mut members: Vec<_> = members.iter().map(|node| &node.member).collect();
             members.sort_by_key(|member| &member.label);
             members
         });
+        // The period is the least common multiple of the two node counts.
         let period = (1..=old.len() * new.len())
             .find(|hash| hash % old.len() == 0 && hash % new.len() == 0)?;
         let column = |hash: usize| Column {
@@ -86,39 +120,9 @@ impl Strip {
 
         let scale = STRIP_SIZE.0 / self.columns.iter().map(|column| column.size).sum::<f64>();
         let mut left = 0.0;
-        for Column { size, nodes } in &self.columns {
-            let width = size * scale;
-            let stays = nodes[0] == nodes[1];
-            let middle = left + width / 2.0;
-            for ((dial, node), top) in dials.iter().zip(nodes).zip([38.0, 74.0]) {
-                let hue = hue_class(dial.hue(*node));
-                let (fill, ink) = if stays {
-                    ("fill faint", "ink".to_owned())
-                } else {
-                    ("fill", format!("on-{hue}"))
-                };
-                drawing.rectangle(
-                    (left, top),
-                    (width - f64::min(1.0, width / 2.0), 22.0),
-                    0.0,
-                    &format!("{fill} {hue}"),
-                );
-                let name = initials(dial.name(*node));
-                if width > 3.0 + 8.0 * name.len() as f64 {
-                    drawing.text(
-                        (middle - 0.5, top + 11.0),
-                        &format!("minor bold centred {ink}"),
-                        name,
-                    );
-                }
-            }
-            if !stays {
-                let half = f64::min(4.5, width * 0.4);
-                drawing.polygon(
-                    "ink",
-                    &[(middle - half, 63.0), (middle + half, 63.0), (middle, 71.0)],
-                );
-            }
+        for column in &self.columns {
+            let width = column.size * scale;
+            column.draw(&mut drawing, dials, left, width);
             left += width;
         }
         drawing
@@ -136,4 +140,5 @@ fn legibility(columns: &[Column]) -> f64 {
 }
 
 pub const STRIP_SIZE: (f64, f64) = (240.0, 116.0);
+/// The number of ranges in a strip of the ring.
 const RANGES: usize = 4;

@@ -1,4 +1,7 @@
 //! Draws the clockwise walk from a key to its replicas, which ends after enough distinct nodes.
+//!
+//! The walk is drawn along the ring, with a bead for each token that it passes. On a ring with many
+//! tokens it is too short to see there, so it is magnified in a lens in the centre.
 
 use std::f64::consts::TAU;
 
@@ -35,6 +38,7 @@ struct Stop {
     rank: Option<usize>,
 }
 
+/// A walk that is being drawn.
 struct Walker<'a> {
     dial: &'a Dial,
     key: &'a Key,
@@ -46,6 +50,7 @@ struct Walker<'a> {
     drawing: Drawing,
 }
 
+/// Draws the walk of `key`.
 pub fn draw(dial: &Dial, key: &Key) -> Walk {
     let replicas = dial.ring.owners(key.token()).as_slice();
     let mut stops = stops(dial, key.token(), replicas);
@@ -58,6 +63,7 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
         }
     }
 
+    // Magnify a walk of less than ten degrees. If it has many stops, keep only the replicas.
     let is_magnified = length < 10.0 / 360.0 && (1..=MAX_MAGNIFIED_TOKENS).contains(&stops.len());
     let max_beads = if is_magnified { MAX_MAGNIFIED_BEADS } else { MAX_WALK_BEADS };
     if stops.len() > max_beads {
@@ -121,13 +127,15 @@ impl Walker<'_> {
         Some(rank as u8 + 1)
     }
 
-    fn label(&mut self, at: (f64, f64), rank: Option<usize>) {
+    /// Writes the rank of a stop, or `skip` if it has none.
+    fn draw_rank(&mut self, at: (f64, f64), rank: Option<usize>) {
         match rank {
             Some(rank) => self.drawing.text(at, "minor bold centred ink", &ordinal(rank)),
             None => self.drawing.text(at, "minor centred dim", "skip"),
         }
     }
 
+    /// Draws the walk on the ring itself.
     fn along_ring(&mut self) {
         let dial = self.dial;
         let start = turn(self.key.token());
@@ -135,8 +143,8 @@ impl Walker<'_> {
         // If every token has a bead, draw the walk's beads on top of them.
         let places = if dial.has_beads() {
             let turns: Vec<f64> = dial.tokens.iter().map(|(token, _)| turn(*token)).collect();
-            let all = bead_places(&turns);
-            stops.iter().map(|stop| all[stop.index]).collect()
+            let ring_places = bead_places(&turns);
+            stops.iter().map(|stop| ring_places[stop.index]).collect()
         } else {
             let turns: Vec<f64> = stops.iter().map(|stop| start + stop.distance).collect();
             bead_places(&turns)
@@ -154,18 +162,18 @@ impl Walker<'_> {
             );
             // A label is wider than it is high.
             let (x, y) = polar(place, BEAD_ORBIT + 20.0);
-            self.label((x * 1.035, y), stop.rank);
+            self.draw_rank((x * 1.035, y), stop.rank);
         }
 
         // Draw the arrow from the key to its last replica.
         let end = start + self.length;
-        let tip = 9.0 / (TAU * ARROW_RADIUS);
+        let head_length = 9.0 / (TAU * ARROW_RADIUS);
         let head = [
             polar(end, ARROW_RADIUS),
-            polar(end - tip, ARROW_RADIUS - 4.5),
-            polar(end - tip, ARROW_RADIUS + 4.5),
+            polar(end - head_length, ARROW_RADIUS - 4.5),
+            polar(end - head_length, ARROW_RADIUS + 4.5),
         ];
-        self.drawing.stroke("ink", 2.0, &arc(start, (end - tip).max(start), ARROW_RADIUS));
+        self.drawing.stroke("ink", 2.0, &arc(start, (end - head_length).max(start), ARROW_RADIUS));
         self.drawing.polygon("ink", &head);
         self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
         self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash());
@@ -209,7 +217,7 @@ impl Walker<'_> {
                 &line(&[(*token, 6.0), (*token, 2.0), (x, -22.0 + BEAD_RADIUS)]),
             );
             self.drawing.bead((x, -22.0), self.dial.name(stop.node), hue, stop.rank.is_none());
-            self.label((x, -43.0), stop.rank);
+            self.draw_rank((x, -43.0), stop.rank);
         }
 
         // Draw the arrow from the key to its last replica, and the captions.
@@ -219,11 +227,11 @@ impl Walker<'_> {
         self.drawing.diamond((LENS_START, 32.0));
         self.drawing.text((LENS_START - 4.0, 52.0), "bold ink", &short(self.key.bytes(), 14));
         self.drawing.text((LENS_START + 8.0, 69.0), "minor dim", &self.hash());
-        let times = (scale / (TAU * RADIUS)).round() as u64;
+        let magnification = (scale / (TAU * RADIUS)).round() as u64;
         self.drawing.text(
             (0.0, -68.0),
             "minor centred dim",
-            &format!("magnified {}×", grouped(times)),
+            &format!("magnified {}×", grouped(magnification)),
         );
     }
 
@@ -239,13 +247,12 @@ impl Walker<'_> {
         // The ring may have only one token, whose range then comes twice.
         for (token, node) in tokens[first..].iter().chain(tokens).take(4 * MAX_MAGNIFIED_TOKENS) {
             let x = -edge + turn(Token(token.0.wrapping_sub(left.0))) * scale;
+            // A token that is not to the right of the last one has wrapped around the ring.
             let to = if x > from { x.min(edge) } else { edge };
             let hue = hue_class(self.hue(*node));
-            self.drawing.stroke(
-                &hue,
-                WIDTH,
-                &line(&[(from, 13.0), (f64::max(to - 1.0, (from + to) / 2.0), 13.0)]),
-            );
+            // Leave a gap before the next range, but keep at least half of a narrow one.
+            let right = f64::max(to - 1.0, (from + to) / 2.0);
+            self.drawing.stroke(&hue, WIDTH, &line(&[(from, 13.0), (right, 13.0)]));
             from = to;
             if to == edge {
                 break;

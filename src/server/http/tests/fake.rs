@@ -226,7 +226,7 @@ impl Service for Fake {
         frames != b"another version"
     }
 
-    async fn admit(&self, joiner: Vec<u8>, _: ClientConnection) -> Result<Vec<u8>, Error> {
+    async fn receive_rpc(&self, joiner: Vec<u8>, _: ClientConnection) -> Result<Vec<u8>, Error> {
         if joiner.is_empty() {
             Err(Error::NoNodes)
         } else {

@@ -3,6 +3,16 @@
 //!
 //! The node makes the decisions. This module queues RPCs, redirects them to the leader, and
 //! responds when a change ends.
+//!
+//! ```text
+//! RPC --> administer --change begins--> running --change ends--> response
+//!          ^  |  +--rejected--> error, or redirect to the leader
+//!    retry |  v election or other change in progress
+//!         queued
+//! ```
+//!
+//! A forced removal may first have to unblock the cluster, by appointing voters or by giving up on
+//! dead nodes. It is then queued too, and retried until the removal itself begins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +35,7 @@ use crate::engine::live::messages::{
 };
 use crate::server::service::ClientConnection;
 
+/// The event loop's reply to an RPC.
 pub enum RpcReply {
     Done(RpcResponse),
     /// Another node is the leader, and the request must go to its address.
@@ -58,6 +69,24 @@ pub struct QueuedRpc {
     has_waited: bool,
 }
 
+impl QueuedRpc {
+    fn respond(self, result: Result<RpcReply, Error>) {
+        // The client may have gone.
+        _ = self.reply.send(result);
+    }
+
+    /// Responds with an error. A forced removal that has waited may have unblocked the cluster
+    /// meanwhile, so its error must not say that nothing was changed.
+    fn fail(self, error: Error) {
+        let may_have_unblocked = self.has_waited && self.is_forced_removal();
+        self.respond(Err(if may_have_unblocked { error.after_giving_up() } else { error }));
+    }
+
+    fn is_forced_removal(&self) -> bool {
+        matches!(self.request, RpcRequest::Change(AdminCommand::RemoveNodes { force: true, .. }))
+    }
+}
+
 /// An RPC whose command has begun, as `change`.
 struct RunningRpc {
     command: AdminCommand,
@@ -81,7 +110,7 @@ impl NodeLoop {
     /// Answers an RPC, or passes its command to the node.
     fn try_rpc(&mut self, rpc: QueuedRpc) {
         if let Err(error) = rpc.client.check_open() {
-            return drop(rpc.reply.send(Err(error)));
+            return rpc.respond(Err(error));
         }
 
         let answer = match &rpc.request {
@@ -100,114 +129,117 @@ impl NodeLoop {
             // A repeated join must wait for the first to end. The process may have lost its state,
             // including promises made under its old ID.
             RpcRequest::Join { label, .. } => {
-                return self.administer(
-                    AdminCommand::AddNode {
-                        label: label.clone(),
-                        weight: 1.0,
-                        zone: None,
-                        via: None,
-                    },
-                    rpc,
-                );
+                let label = label.clone();
+                let command = AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None };
+                return self.administer(command, rpc);
             }
             RpcRequest::Change(command) => return self.administer(command.clone(), rpc),
         };
-        _ = rpc.reply.send(answer.map(RpcReply::Done));
+        rpc.respond(answer.map(RpcReply::Done));
     }
 
     /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or
     /// answered.
     fn administer(&mut self, mut command: AdminCommand, rpc: QueuedRpc) {
+        // While a forced removal was queued, another change may have removed all of its nodes.
         if rpc.has_waited && command.drop_removed(self.node.agent().election().committed()) {
-            let RpcRequest::Change(asked) = &rpc.request else { return };
-            return drop(
-                rpc.reply.send(Ok(RpcReply::Done(self.report(asked, &TransferStats::default())))),
-            );
+            let RpcRequest::Change(original) = &rpc.request else { return };
+            let response = self.report(original, &TransferStats::default());
+            return rpc.respond(Ok(RpcReply::Done(response)));
         }
 
+        // An RPC that cannot wait for an election fails here, before a forced removal can appoint
+        // voters.
         let now = self.now();
-        let changes = &self.changes;
-        // The leader's own tasks end soon, so it is worth waiting for them. A forced removal may
-        // end any change.
-        let is_forced = matches!(command, AdminCommand::RemoveNodes { force: true, .. });
-        let may_wait = (changes.running.is_empty() || is_forced)
-            && changes.queued.len() < MAX_QUEUED
-            && now.monotonic < rpc.deadline;
-        let has_begun = is_forced && rpc.has_waited;
-        let reword = |error: Error| if has_begun { error.after_giving_up() } else { error };
-        // A forced removal that cannot wait for an election must not appoint voters.
-        if !may_wait
-            && (self.node.view().leader().is_none()
-                || !self.node.view().missing_voters().is_empty())
-        {
-            return drop(rpc.reply.send(Err(reword(self.leaderless()))));
+        let may_wait = self.may_wait(&rpc, now.monotonic);
+        if !may_wait && !self.has_leader_with_majority() {
+            return rpc.fail(self.no_leader_error());
         }
 
-        let admitted = self.node.administer(&now, &command);
+        // Pass the command to the node. Queue it if a later try may succeed.
+        let result = self.node.administer(&now, &command);
         let has_unblocked =
-            matches!(admitted, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
+            matches!(result, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
         let is_too_early =
-            matches!(admitted, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
+            matches!(result, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
         if may_wait && (has_unblocked || is_too_early) {
             return self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
         }
 
-        match admitted.and_then(Admitted::started) {
+        match result.and_then(Admitted::started) {
             Ok((id, change)) => {
-                if let (Change::Add(member), RpcRequest::Join { label, address }) =
-                    (&change, rpc.request)
+                if let Change::Add(member) = &change
+                    && let RpcRequest::Join { label, address } = rpc.request
                 {
                     // Peers contact the joiner as soon as they learn of it, so publish its address
                     // first.
-                    self.merge_addresses(&[PeerAddr {
-                        node: member.id,
-                        label,
-                        address,
-                        since: now.wall,
-                    }]);
-                    self.changes.last_join =
-                        Some((id, JoinStatus { number: member.id, pairs: None }));
+                    let joiner = PeerAddr { node: member.id, label, address, since: now.wall };
+                    self.merge_addresses(&[joiner]);
+                    let status = JoinStatus { number: member.id, pairs: None };
+                    self.changes.last_join = Some((id, status));
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
             }
             Err(Rejection::NotLeader(leader)) => {
-                let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
-                _ = rpc
-                    .reply
-                    .send(leader.map(RpcReply::Redirect).ok_or_else(|| reword(self.leaderless())));
+                match leader.and_then(|leader| self.addresses.get(leader)) {
+                    Some(address) => rpc.respond(Ok(RpcReply::Redirect(address.clone()))),
+                    None => rpc.fail(self.no_leader_error()),
+                }
             }
             Err(rejection) if has_unblocked => {
-                _ = rpc.reply.send(Err(self.rejected(rejection).after_giving_up()))
+                rpc.respond(Err(self.rejected(rejection).after_giving_up()));
             }
-            Err(rejection) => _ = rpc.reply.send(Err(reword(self.rejected(rejection)))),
+            Err(rejection) => rpc.fail(self.rejected(rejection)),
         }
+    }
+
+    /// Returns true if the RPC may be queued.
+    ///
+    /// Elections and the leader's own tasks end soon, so it is worth waiting for them, but not for
+    /// another RPC's change. Only a forced removal waits for that too, because it may end any
+    /// change.
+    fn may_wait(&self, rpc: &QueuedRpc, now: Time) -> bool {
+        if !self.changes.running.is_empty() && !rpc.is_forced_removal() {
+            return false;
+        }
+        self.changes.queued.len() < MAX_QUEUED && now < rpc.deadline
+    }
+
+    fn has_leader_with_majority(&self) -> bool {
+        let view = self.node.view();
+        view.leader().is_some() && view.missing_voters().is_empty()
     }
 
     /// Returns the error for an RPC while this node knows no leader.
-    fn leaderless(&self) -> Error {
-        let topology = self.topology();
+    fn no_leader_error(&self) -> Error {
         let missing = self.node.view().missing_voters();
-        let members = topology.record().survivors(&BTreeSet::new());
-        let mut down: Vec<_> =
-            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)).collect();
-        down.sort_by_key(|node| !missing.contains(node));
-
-        let names = |nodes: &mut dyn Iterator<Item = &NodeId>| {
-            nodes.map(|node| self.name(*node)).collect::<Vec<_>>()
-        };
-        let lost = LostMajority {
-            down: names(&mut down.iter()),
-            without_vote: names(&mut missing.iter().filter(|node| self.is_alive(**node))),
-            has_appointment: self.node.agent().election().appointment().is_some(),
-        };
         if missing.is_empty() {
             return self.rejected(Rejection::Electing);
         }
-        let missing = list(&names(&mut missing.iter()));
-        let why = format!("{missing} cannot vote, and an election needs a majority of the voters");
+
+        // The majority is lost. List the members that are down, the voters first.
+        let members = self.topology().record().survivors(&BTreeSet::new());
+        let mut down: Vec<NodeId> =
+            members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)).collect();
+        down.sort_by_key(|node| !missing.contains(node));
+
+        let without_vote = missing.iter().copied().filter(|node| self.is_alive(*node));
+        let lost = LostMajority {
+            down: self.node_names(down),
+            without_vote: self.node_names(without_vote),
+            has_appointment: self.node.agent().election().appointment().is_some(),
+        };
+        let voters = list(&self.node_names(missing));
+        let why = format!("{voters} cannot vote, and an election needs a majority of the voters");
         Error::NoLeader(NoLeaderReason { why, lost })
     }
 
+    fn node_names(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
+        nodes.into_iter().map(|node| self.name(node)).collect()
+    }
+
+    /// Returns the error for a rejection. If a change is in progress, it names the dead nodes that
+    /// the change waits for.
     fn rejected(&self, rejection: Rejection) -> Error {
         let Rejection::ChangeInProgress { percent } = rejection else {
             return outcome::rejected(rejection, &|node| self.name(node));
@@ -216,7 +248,7 @@ impl NodeLoop {
         let mut awaited = Vec::new();
         if let Some((_, running)) = self.node.agent().change() {
             let down = running.waits_for().into_iter().filter(|id| !self.is_alive(*id));
-            awaited.extend(down.map(|id| self.name(id)));
+            awaited = self.node_names(down);
         }
         Error::ChangeInProgress { percent, awaited }
     }
@@ -243,11 +275,11 @@ impl NodeLoop {
     fn record_join(&mut self, event: &AgentEvent) {
         let Some((id, JoinStatus { number, .. })) = self.changes.last_join else { return };
         match event {
-            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) }
+            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(stats) }
                 if *change == id =>
             {
                 self.changes.last_join =
-                    Some((id, JoinStatus { number, pairs: Some(self.pairs(moved)) }));
+                    Some((id, JoinStatus { number, pairs: Some(self.pairs(stats)) }));
             }
             AgentEvent::ChangeEnded { change, .. } | AgentEvent::ChangeAbandoned { change, .. }
                 if *change == id =>
@@ -260,14 +292,16 @@ impl NodeLoop {
 
     /// Warns that a restore had too few intact replicas, which only the leader knows.
     fn log_possible_loss(&mut self, event: &AgentEvent) {
-        match (event, self.changes.restore) {
-            (&AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) }, _) => {
+        match event {
+            &AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) } => {
                 self.changes.restore = Some((change, node));
             }
-            (
-                AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) },
-                Some((restore, node)),
-            ) if *change == restore && moved.possible_loss => {
+            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(stats) } => {
+                let Some((restore, node)) = self.changes.restore else { return };
+                if *change != restore || !stats.possible_loss {
+                    return;
+                }
+
                 let loss = if self.topology().has_single_copies() {
                     "no other node has a copy of its keys, so the writes that its log has lost \
                      are gone"
@@ -313,9 +347,9 @@ impl NodeLoop {
     fn final_answer(&self, ended: &ChangeOutcome, rpc: &RunningRpc) -> Result<RpcResponse, Error> {
         match (ended, &rpc.change) {
             (ChangeOutcome::Complete(_), Change::Add(member)) => Ok(self.join_response(member.id)),
-            (ChangeOutcome::Complete(moved), change) => {
-                outcome::check_confirmed(change, moved, &|node| self.name(node))?;
-                Ok(self.report(&rpc.command, moved))
+            (ChangeOutcome::Complete(stats), change) => {
+                outcome::check_confirmed(change, stats, &|node| self.name(node))?;
+                Ok(self.report(&rpc.command, stats))
             }
             (ChangeOutcome::Aborted { silent }, change) => Err(self.aborted(change, *silent)),
         }
@@ -333,18 +367,17 @@ impl NodeLoop {
             is_overloaded: false,
             keys: if id == self.me() { self.node.replica().store().stats().keys } else { 0 },
         };
-        outcome::aborted(change, &silent, &self.topology().record().members, &|node| {
-            self.name(node)
-        })
+        let topology = self.topology();
+        outcome::aborted(change, &silent, &topology.record().members, &|node| self.name(node))
     }
 
-    fn join_response(&self, number: NodeId) -> RpcResponse {
+    fn join_response(&self, id: NodeId) -> RpcResponse {
         let topology = self.topology();
         let response = JoinResponse {
             cluster: self.cluster(),
             replicas: topology.record().replicas,
             vnodes: topology.record().vnodes,
-            number,
+            number: id,
             contact: self.me(),
             book: self.addresses.to_vec(),
         };
@@ -352,24 +385,24 @@ impl NodeLoop {
     }
 
     /// Lists the data that each donor sent to each receiver.
-    fn pairs(&self, moved: &TransferStats) -> Vec<PairReport> {
-        let pairs =
-            moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| {
-                PairReport {
-                    from: self.name(*from),
-                    to: self.name(*to),
-                    keys: pair.keys,
-                    bytes: pair.bytes,
-                }
+    fn pairs(&self, stats: &TransferStats) -> Vec<PairReport> {
+        let mut reports = Vec::new();
+        for ((from, to), pair) in stats.pairs.iter().filter(|(_, pair)| pair.keys > 0) {
+            reports.push(PairReport {
+                from: self.name(*from),
+                to: self.name(*to),
+                keys: pair.keys,
+                bytes: pair.bytes,
             });
-        pairs.collect()
+        }
+        reports
     }
 
     /// Returns the result of an operator's command.
-    fn report(&self, command: &AdminCommand, moved: &TransferStats) -> RpcResponse {
-        let pairs = self.pairs(moved);
-        let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
-        let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
+    fn report(&self, command: &AdminCommand, stats: &TransferStats) -> RpcResponse {
+        let pairs = self.pairs(stats);
+        let left_out = self.node_names(stats.left_out.iter().copied());
+        let RepairStats { digests, tombstones, dropped, .. } = stats.compared;
 
         match command {
             AdminCommand::RemoveNodes { labels, force } => {

@@ -33,18 +33,18 @@ impl NodeLoop {
     fn log_ring(&mut self) {
         let topology = self.topology();
         let members = &topology.record().members;
-        let before = &self.logged.members;
-        if members == before {
+        let old_members = &self.logged.members;
+        if members == old_members {
             return;
         }
 
         // The members of the first ring that this process sees may have joined long ago.
-        if !before.is_empty() {
-            for member in members.iter().filter(|member| !before.contains(member)) {
+        if !old_members.is_empty() {
+            for member in members.iter().filter(|member| !old_members.contains(member)) {
                 info!("node {} has joined the ring", member.label);
             }
         }
-        for member in before.iter().filter(|member| !members.contains(member)) {
+        for member in old_members.iter().filter(|member| !members.contains(member)) {
             info!("node {} has left the ring", member.label);
         }
         let labels: Vec<&str> = members.iter().map(|member| &*member.label).collect();

@@ -34,7 +34,7 @@ type ReplySender = oneshot::Sender<Result<OpReport, Error>>;
 #[derive(Default)]
 pub struct PendingOperations {
     waiting: BTreeMap<OperationId, RunningOperation>,
-    next: u64,
+    next_id: u64,
     finished: BTreeMap<OperationKind, OpStats>,
 }
 
@@ -53,7 +53,10 @@ struct RunningOperation {
 }
 
 impl NodeLoop {
-    pub fn on_request(&mut self, QueuedRequest { request, timeout, client, reply }: QueuedRequest) {
+    /// Passes a client's request to the node, unless it has to be refused.
+    pub fn on_request(&mut self, queued: QueuedRequest) {
+        let QueuedRequest { request, timeout, client, reply } = queued;
+
         // Read the clock before checking the connection. Wherever the process pauses, a put's
         // version then predates the client's next request, and the deadline is at most one timeout
         // after the client gave up.
@@ -61,30 +64,32 @@ impl NodeLoop {
         if request.action.is_write()
             && let Err(error) = client.check_open()
         {
-            return drop(reply.send(Err(error)));
+            _ = reply.send(Err(error));
+            return;
         }
 
         if let Err(error) = self.check_accepts_requests() {
-            return drop(reply.send(Err(error)));
+            _ = reply.send(Err(error));
+            return;
         }
 
+        // Fill in the defaults, and turn the TTL and the timeout into absolute times.
         let KeyRequest { key, action, options } = request;
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
-        let level =
-            options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
-        let op = action.into_op(options.ttl.map(|ttl| now.wall + ttl.into()));
+        let default_level = if action.is_write() { levels.write } else { levels.read };
+        let level = options.level.unwrap_or(default_level);
+        let expires = options.ttl.map(|ttl| now.wall + ttl.into());
+        let op = action.into_op(expires);
         let deadline = now.monotonic + op.timeout(timeout.unwrap_or(default_timeout));
 
-        let operation = OperationId(self.operations.next);
-        self.operations.next += 1;
+        let operation = OperationId(self.operations.next_id);
+        self.operations.next_id += 1;
         let running =
             RunningOperation { kind: OperationKind::from_op(&op), started: now.monotonic, reply };
         self.operations.waiting.insert(operation, running);
-        self.node.request(
-            &now,
-            operation,
-            ClientRequest { key, op, level, cache: options.cache, deadline },
-        );
+
+        let request = ClientRequest { key, op, level, cache: options.cache, deadline };
+        self.node.request(&now, operation, request);
     }
 
     /// Fails if the node is stopping, still joining, or too busy for another request.
@@ -104,38 +109,40 @@ impl NodeLoop {
 
     pub fn on_answer(&mut self, answer: ClientAnswer) {
         let operation = answer.operation;
-        let result = self.reply_to(answer);
+        let result = self.operation_report(answer);
         self.finish(operation, result);
     }
 
     pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
-        let report = conclusion.map(|values| {
-            OpReport::Committed(TransactionReport { values, ..TransactionReport::default() })
-        });
-        self.finish(
-            operation,
-            report.map_err(|error| outcome::transaction_error(error, self.me(), self)),
-        );
+        let result = match conclusion {
+            Ok(values) => Ok(OpReport::Committed(TransactionReport {
+                values,
+                ..TransactionReport::default()
+            })),
+            Err(error) => Err(outcome::transaction_error(error, self.me(), self)),
+        };
+        self.finish(operation, result);
     }
 
+    /// Records an operation in the statistics, and responds to its client.
     fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
         let Some(running) = self.operations.waiting.remove(&operation) else { return };
-        let took =
+        let latency =
             if result.is_ok() { Some(self.clock.now().since(running.started)) } else { None };
         let stats = self.operations.finished.entry(running.kind).or_default();
-        stats.ended(OpStatus::from_result(&result), took);
+        stats.ended(OpStatus::from_result(&result), latency);
         // The client may have gone.
         let _ = running.reply.send(result);
     }
 
-    fn reply_to(
-        &mut self,
-        ClientAnswer { key, outcome, planned, existed, is_write, effect, .. }: ClientAnswer,
-    ) -> Result<OpReport, Error> {
+    /// Converts the node's answer into the client's report, with names in place of node IDs.
+    fn operation_report(&self, answer: ClientAnswer) -> Result<OpReport, Error> {
+        let ClientAnswer { key, outcome, planned, existed, is_write, effect, .. } = answer;
         let now = self.now().wall;
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node).into()).collect();
         let replicas = names(planned.replicas.as_slice());
         let needed = usize::from(planned.needed);
+
         match outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let acks = names(acks.as_slice());

@@ -15,7 +15,7 @@ use crate::command::Hints;
 use crate::engine::live::messages::{
     EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage,
 };
-use crate::server::prometheus::{family, figure, latency_summary};
+use crate::server::prometheus::{family, latency_summary, metric};
 
 impl NodeLoop {
     pub fn status_page(&self) -> StatusPage {
@@ -94,8 +94,8 @@ impl NodeLoop {
     /// Returns the cluster as this node sees it, without the other nodes' metrics and views.
     pub fn snapshot(&self) -> Recording {
         let topology = self.topology();
-        let label = |node| self.name(node).into();
-        let view = view_of(&self.node, self.now().monotonic, label);
+        let name_of = |node| self.name(node).into();
+        let view = view_of(&self.node, self.now().monotonic, name_of);
         let own_state = self.state();
 
         let mut events = vec![RecordedEvent::ring(&topology)];
@@ -113,8 +113,8 @@ impl NodeLoop {
             };
             events.push(RecordedEvent::Node { node: member.label, state, faults: Vec::new() });
         }
-        events.push(figures_event(&self.node, label));
-        events.push(RecordedEvent::Beliefs { nodes: vec![label(self.me())], view });
+        events.push(figures_event(&self.node, name_of));
+        events.push(RecordedEvent::Beliefs { nodes: vec![name_of(self.me())], view });
         Recording::from_state(format!("The cluster as node {} sees it", self.dir.label), events)
     }
 
@@ -137,17 +137,14 @@ impl NodeLoop {
             Some(NodeOutage::Removed) => NodeState::Leaving,
             Some(NodeOutage::ShuttingDown) => NodeState::Stopping,
             // A node serves while it hands over its keys.
-            None if self
-                .topology()
-                .record()
-                .next_members()
-                .iter()
-                .all(|member| member.id != self.me()) =>
-            {
-                NodeState::Leaving
-            }
+            None if !self.is_in_next_ring() => NodeState::Leaving,
             None => NodeState::Up,
         }
+    }
+
+    /// Returns true if the node is a member once any running ring change has ended.
+    fn is_in_next_ring(&self) -> bool {
+        self.topology().record().next_members().iter().any(|member| member.id == self.me())
     }
 
     /// Returns the metrics in the Prometheus text format.
@@ -158,43 +155,45 @@ impl NodeLoop {
         let hints = self.node.hints().counts();
 
         let counts = totals(&operations);
-        let ended =
-            [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
-        let ended = ended.map(|(ending, count)| (format!("{{ending=\"{ending}\"}}"), count));
-        let reads = [("{from=\"cache\"}", stats.hits), ("{from=\"log\"}", stats.misses)];
-        let late = self.node.late_answers();
-        let up = agent
+        let by_outcome = [
+            (r#"{ending="ok"}"#, counts.ok),
+            (r#"{ending="failed"}"#, counts.failed),
+            (r#"{ending="indeterminate"}"#, counts.indeterminate),
+        ];
+        let reads = [(r#"{from="cache"}"#, stats.hits), (r#"{from="log"}"#, stats.misses)];
+        let in_flight = self.node.tasks().count() as u64;
+        let members_up = agent
             .view(self.now().monotonic)
             .iter()
-            .filter(|member| member.state <= MemberState::Suspect)
-            .count();
+            .filter(|member| matches!(member.state, MemberState::Up | MemberState::Suspect))
+            .count() as u64;
 
         [
-            family("operations_total", "Operations that this node coordinated, by outcome.", ended),
+            family(
+                "operations_total",
+                "Operations that this node coordinated, by outcome.",
+                by_outcome,
+            ),
             latency_summary(
                 "operation_duration_seconds",
                 "Latency of the successful operations that this node coordinated.",
                 &operations,
             ),
-            figure(
-                "operations_in_flight",
-                "Operations in flight.",
-                self.node.tasks().count() as u64,
-            ),
-            figure("keys", "Keys with a value in this node's table.", stats.keys),
-            figure("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
-            figure("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
+            metric("operations_in_flight", "Operations in flight.", in_flight),
+            metric("keys", "Keys with a value in this node's table.", stats.keys),
+            metric("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
+            metric("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
             family("replica_reads_total", "Values read from this replica, by source.", reads),
-            figure(
+            metric(
                 "late_answers_total",
                 "Dropped replies to an earlier process of this node.",
-                late,
+                self.node.late_answers(),
             ),
-            figure("hints_pending", "Hints waiting for unreachable replicas.", hints.pending),
-            figure("hints_created_total", "Hints created for unreachable replicas.", hints.created),
-            figure("epoch", "The current ring epoch on this node.", self.topology().epoch().0),
-            figure("members_up", "Nodes believed alive, including this one.", up as u64),
-            figure(
+            metric("hints_pending", "Hints waiting for unreachable replicas.", hints.pending),
+            metric("hints_created_total", "Hints created for unreachable replicas.", hints.created),
+            metric("epoch", "The current ring epoch on this node.", self.topology().epoch().0),
+            metric("members_up", "Nodes believed alive, including this one.", members_up),
+            metric(
                 "is_leader",
                 "1 if this node is the leader, else 0.",
                 u64::from(agent.election().is_leader()),
