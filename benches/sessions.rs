@@ -19,8 +19,8 @@ fn main() {
     let open =
         || KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval).build();
     let store = open().expect("a store");
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).expect("a server");
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).expect("a server");
     }
     let begin = Instant::now();
     println!(

@@ -14,10 +14,10 @@ const KEYS: u64 = 20_000;
 
 fn main() -> Result<(), Error> {
     let store = KeyValueStore::new();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label)?;
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name)?;
     }
-    store.set_many((0..KEYS).map(|key| (name(key), value(0))))?;
+    store.set_many((0..KEYS).map(|key| (key_name(key), value(0))))?;
     println!(
         "{KEYS} keys on 3 servers, 3 copies each; {THREADS} threads read and write from here on\n"
     );
@@ -53,8 +53,8 @@ struct Load {
 fn work(store: &KeyValueStore, load: &Load, me: u64) -> u64 {
     for round in 1.. {
         for key in (0..KEYS).filter(|key| key % THREADS as u64 == me) {
-            let written = store.set(name(key), value(round));
-            let read = store.get(name(key));
+            let written = store.set(key_name(key), value(round));
+            let read = store.get(key_name(key));
             load.calls.fetch_add(2, Ordering::Relaxed);
             let failed = u64::from(written.is_err())
                 + u64::from(!matches!(read, Ok(Some(found)) if found == value(round)));
@@ -68,22 +68,22 @@ fn work(store: &KeyValueStore, load: &Load, me: u64) -> u64 {
 }
 
 fn change_servers(store: &KeyValueStore, load: &Load) -> Result<(), Error> {
-    for (label, comes) in [("node4", true), ("node5", true), ("node1", false), ("node4", false)] {
+    for (name, comes) in [("node4", true), ("node5", true), ("node1", false), ("node4", false)] {
         let before: Vec<Vec<String>> =
-            (0..KEYS).map(|key| store.servers_for_key(name(key))).collect::<Result<_, _>>()?;
+            (0..KEYS).map(|key| store.servers_for_key(key_name(key))).collect::<Result<_, _>>()?;
         #[expect(clippy::disallowed_methods, reason = "it tells how long it took")]
         let (begin, calls) = (Instant::now(), load.calls.load(Ordering::Relaxed));
         if comes {
-            store.add_server(label)?
+            store.add_server(name)?
         } else {
-            store.remove_server(label)?
+            store.remove_server(name)?
         };
         let took = begin.elapsed();
         let calls = load.calls.load(Ordering::Relaxed) - calls;
         let mut copied = 0;
         for (key, before) in (0..KEYS).zip(before) {
             copied += store
-                .servers_for_key(name(key))?
+                .servers_for_key(key_name(key))?
                 .iter()
                 .filter(|server| !before.contains(server))
                 .count();
@@ -91,7 +91,7 @@ fn change_servers(store: &KeyValueStore, load: &Load) -> Result<(), Error> {
         println!(
             "{:<13} {} servers  {copied:>6} of {} copies found a new server  {calls:>7} calls \
              meanwhile, in {} ms",
-            format!("{} {label}", if comes { "added" } else { "removed" }),
+            format!("{} {name}", if comes { "added" } else { "removed" }),
             store.server_count(),
             KEYS * 3,
             took.as_millis(),
@@ -104,7 +104,7 @@ fn verify(store: &KeyValueStore, written: &[u64], load: &Load) -> Result<(), Err
     let mut lost = 0;
     for key in 0..KEYS {
         let expected = written[(key % THREADS as u64) as usize];
-        lost += u64::from(store.get(name(key))?.as_deref() != Some(value(expected).as_slice()));
+        lost += u64::from(store.get(key_name(key))?.as_deref() != Some(value(expected).as_slice()));
     }
     println!(
         "\n{} calls, {} failures, {lost} keys lost",
@@ -115,7 +115,7 @@ fn verify(store: &KeyValueStore, written: &[u64], load: &Load) -> Result<(), Err
     Ok(())
 }
 
-fn name(key: u64) -> String {
+fn key_name(key: u64) -> String {
     format!("key{key}")
 }
 

@@ -14,8 +14,8 @@ const BATCH: usize = 64;
 
 fn store(builder: Builder) -> KeyValueStore {
     let store = builder.cache_entries(KEYS).build().expect("a store");
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).expect("a server");
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).expect("a server");
     }
     store.set_many(keys().map(|key| (key, [b'v'; 100]))).expect("keys");
     store

@@ -133,11 +133,11 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
         cluster_uid: 0,
         has_zones: false,
     };
-    let (directory, labels) = Directory::open(&run.directory, &manifest)?;
+    let (directory, names) = Directory::open(&run.directory, &manifest)?;
 
     let mut records = 0;
-    for label in labels {
-        let identity = directory.wal_identity(&label);
+    for name in names {
+        let identity = directory.wal_identity(&name);
         let (_, recovered) = Wal::open(
             Arc::clone(&directory.disk) as _,
             identity,

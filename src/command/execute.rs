@@ -251,16 +251,16 @@ fn operate(
     match command {
         OperatorCommand::AddNode { name, weight, zone, via } => {
             check_weight(backend, weight)?;
-            administer(backend, AdminCommand::AddNode { label: name, weight, zone, via }, progress)
+            administer(backend, AdminCommand::AddNode { name, weight, zone, via }, progress)
         }
         OperatorCommand::RemoveNode { names, force } => {
-            administer(backend, AdminCommand::RemoveNodes { labels: names, force }, progress)
+            administer(backend, AdminCommand::RemoveNodes { names, force }, progress)
         }
         OperatorCommand::Restart { name } if let Some(zone) = zone::named_by(&name) => {
             Ok(zone::restart(backend, zone, progress)?)
         }
         OperatorCommand::Restart { name } => {
-            administer(backend, AdminCommand::Restart { label: name }, progress)
+            administer(backend, AdminCommand::Restart { name }, progress)
         }
         OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
         OperatorCommand::ClearData { confirmed: true } => {

@@ -70,8 +70,8 @@ use maintenance::StoreHandle;
 /// use kvsim_core::KeyValueStore;
 ///
 /// let store = KeyValueStore::new();
-/// for label in ["node1", "node2", "node3"] {
-///     store.add_server(label)?;
+/// for name in ["node1", "node2", "node3"] {
+///     store.add_server(name)?;
 /// }
 /// store.set("apple", "red")?;
 /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
@@ -337,7 +337,7 @@ impl Default for KeyValueStore {
 impl fmt::Debug for KeyValueStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topology = self.handle.inner.driver.topology();
-        let servers = topology.record().members.iter().map(|member| &member.label);
+        let servers = topology.record().members.iter().map(|member| &member.name);
         f.debug_struct("KeyValueStore")
             .field("servers", &servers.collect::<Vec<_>>())
             .finish_non_exhaustive()

@@ -156,11 +156,11 @@ pub enum NodeEvent {
 /// A node's startup configuration.
 #[derive(Debug)]
 pub struct NodeConfig {
-    /// The disk that holds the node's WAL, in the directory `label`.
+    /// The disk that holds the node's WAL, in the directory `name`.
     pub disk: Arc<dyn Disk>,
     pub id: NodeId,
-    pub label: Arc<str>,
-    /// Distinguishes this node's WAL from another with the same label.
+    pub name: Arc<str>,
+    /// Distinguishes this node's WAL from another with the same name.
     pub uid: u64,
     pub store: StoreOptions,
     /// The store, if the caller has already opened it with these settings to inspect the WAL.
@@ -221,19 +221,19 @@ impl Node {
         cache: &mut TopologyCache,
     ) -> Result<(Node, RecoveredState), StorageError> {
         let NodeConfig {
-            disk, id, label, uid, store, topology, contact, mut witness, mut rng, ..
+            disk, id, name, uid, store, topology, contact, mut witness, mut rng, ..
         } = config;
         let acks_unsynced = store.wal.sync != SyncPolicy::Always;
 
         // Replay the WAL.
         let (replica, mut recovered) = match config.opened {
             Some(opened) => Replica::start(id, opened, topology, cache)?,
-            None => Replica::open(disk, id, &label, uid, store, topology, cache)?,
+            None => Replica::open(disk, id, &name, uid, store, topology, cache)?,
         };
 
         // Find out whether data was lost.
         let startup = Startup {
-            label: &label,
+            name: &name,
             boot: config.boot,
             acks_unsynced,
             is_alone: config.is_alone,
@@ -260,7 +260,7 @@ impl Node {
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
         let mut agent =
-            Agent::new(id, label, durable, topology, contact, config.agent, now.monotonic, random);
+            Agent::new(id, name, durable, topology, contact, config.agent, now.monotonic, random);
         agent.set_condition(replica.condition());
 
         let mut node = Node {
@@ -786,7 +786,7 @@ impl Node {
 
 /// The settings that decide what a starting node does about lost data. See [`NodeConfig`].
 struct Startup<'a> {
-    label: &'a Arc<str>,
+    name: &'a Arc<str>,
     boot: u128,
     /// Set if the sync policy acknowledges writes before they are fsynced.
     acks_unsynced: bool,
@@ -816,7 +816,7 @@ impl Startup<'_> {
         vote_checked?;
 
         if self.is_alone {
-            alone::reclaim_ring(replica, self.label)?;
+            alone::reclaim_ring(replica, self.name)?;
         }
         // The wall clock in microseconds exceeds any term.
         let newest_term = if self.is_alone { Some(now.wall.0) } else { self.newest_term };

@@ -1,9 +1,9 @@
 //! The consistent-hash ring, which decides where each key is stored. [`topology`] adds epochs and
 //! ring changes.
 //!
-//! Each node hashes its label to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A
+//! Each node hashes its name to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A
 //! key's replicas are the first distinct nodes at or after the key's xxh3 hash ([`Ring::owners`];
-//! Karger et al. 1997; DeCandia et al., "Dynamo", 2007). Tokens depend only on labels and weights,
+//! Karger et al. 1997; DeCandia et al., "Dynamo", 2007). Tokens depend only on names and weights,
 //! never on the join order (RING-1).
 //!
 //! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of
@@ -31,7 +31,7 @@
 //! bits of the hash, then checks a token or two.
 //!
 //! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has
-//! a ring of 180 MB. If the tokens of two members collide, the smaller label wins, and the other
+//! a ring of 180 MB. If the tokens of two members collide, the smaller name wins, and the other
 //! member has one token less.
 //!
 //! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`;
@@ -141,19 +141,19 @@ impl Ring {
     /// Builds the ring of `members`, with each key on `replicas` distinct nodes, or on all if there
     /// are fewer. `replicas` is clamped to 1 to [`MAX_REPLICAS`]. Takes O(t log t) for t tokens.
     ///
-    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id
-    /// gets the tokens of that label, and the tokens of the others depend on their ids too.
+    /// A member without vnodes gets no keys. If members share a name, the one with the lowest id
+    /// gets the tokens of that name, and the tokens of the others depend on their ids too.
     #[doc(hidden)]
     pub fn from_members(members: &[Member], replicas: u8) -> Ring {
         let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
         for member in members {
-            let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
+            let lowest = lowest_ids.entry(&member.name).or_insert(member.id);
             *lowest = member.id.min(*lowest);
         }
 
         let claims = members.iter().flat_map(|member| {
-            let owns_label = lowest_ids.get(&*member.label) == Some(&member.id);
-            member_tokens(member, owns_label).map(move |token| (token, member))
+            let owns_name = lowest_ids.get(&*member.name) == Some(&member.id);
+            member_tokens(member, owns_name).map(move |token| (token, member))
         });
         let mut nodes: Box<[WeightedNode]> =
             members.iter().map(WeightedNode::from_member).collect();
@@ -163,9 +163,9 @@ impl Ring {
 
     /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
     fn place(mut claims: Vec<(Token, &Member)>, replicas: u8) -> Ring {
-        // A token that several members claim goes to the smallest label, regardless of who joined
+        // A token that several members claim goes to the smallest name, regardless of who joined
         // first.
-        claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
+        claims.sort_unstable_by_key(|&(token, member)| (token, &member.name, member.id));
         claims.dedup_by_key(|(token, _)| *token);
 
         let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
@@ -309,19 +309,19 @@ impl Ring {
         if !self.contains(name) {
             return false;
         }
-        let others = self.nodes.iter().filter(|node| *node.label != *name);
+        let others = self.nodes.iter().filter(|node| *node.name != *name);
         *self = Ring::from_nodes(others.cloned().collect(), self.replicas, self.vnodes);
         true
     }
 
     /// Returns the names of the nodes, sorted.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &str> {
-        self.nodes.iter().map(|node| &*node.label)
+        self.nodes.iter().map(|node| &*node.name)
     }
 
     /// Returns the zone of a node, or `None` if the ring has no node of that name.
     pub fn zone(&self, name: &str) -> Option<&str> {
-        let node = self.nodes.iter().find(|node| *node.label == *name)?;
+        let node = self.nodes.iter().find(|node| *node.name == *name)?;
         Some(node.zone.name())
     }
 
@@ -329,14 +329,14 @@ impl Ring {
     pub fn primary(&self, key: impl AsRef<[u8]>) -> Option<&str> {
         let owners = self.owners(Token::from_key(key.as_ref()));
         let first = owners.as_slice().first()?;
-        self.label(*first)
+        self.name(*first)
     }
 
     /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes
     /// than replicas returns all its nodes.
     pub fn replicas(&self, key: impl AsRef<[u8]>) -> impl Iterator<Item = &str> + Clone {
         let owners = self.owners(Token::from_key(key.as_ref()));
-        owners.as_slice().iter().filter_map(|id| self.label(*id))
+        owners.as_slice().iter().filter_map(|id| self.name(*id))
     }
 
     fn contains(&self, name: &str) -> bool {
@@ -356,22 +356,22 @@ impl Ring {
     }
 
     #[inline]
-    fn label(&self, id: NodeId) -> Option<&str> {
+    fn name(&self, id: NodeId) -> Option<&str> {
         // Fast path: in a ring built by `from_nodes`, a node's id is its index.
         if let Some(node) = self.nodes.get(id.0 as usize)
             && node.id == id
         {
-            return Some(&node.label);
+            return Some(&node.name);
         }
         let node = self.nodes.iter().find(|node| node.id == id)?;
-        Some(&node.label)
+        Some(&node.name)
     }
 
-    /// Builds a ring from the first node of each label. Ids are assigned in label order, so the
+    /// Builds a ring from the first node of each name. Ids are assigned in name order, so the
     /// same nodes give equal rings.
     fn from_nodes(mut nodes: Vec<WeightedNode>, replicas: u8, vnodes: u16) -> Ring {
-        nodes.sort_by(|one, other| one.label.cmp(&other.label));
-        nodes.dedup_by(|one, other| one.label == other.label);
+        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        nodes.dedup_by(|one, other| one.name == other.name);
         for (node, id) in nodes.iter_mut().zip(0..) {
             node.id = NodeId(id);
         }
@@ -392,7 +392,7 @@ impl Default for Ring {
 impl fmt::Debug for Ring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes: Vec<_> =
-            self.nodes.iter().map(|node| (&node.label, node.weight, node.zone.name())).collect();
+            self.nodes.iter().map(|node| (&node.name, node.weight, node.zone.name())).collect();
         f.debug_struct("Ring")
             .field("nodes", &nodes)
             .field("replicas", &self.replicas)
@@ -407,7 +407,8 @@ pub struct Member {
     /// The node's id.
     pub id: NodeId,
     /// The node's name. Its tokens are hashed from this.
-    pub label: Arc<str>,
+    #[serde(rename = "label")]
+    pub name: Arc<str>,
     /// The number of its tokens: `--vnodes` times its weight.
     pub vnodes: u16,
     /// Its zone, which never changes. A [topology](topology::Topology::encode) encodes it apart.
@@ -417,8 +418,8 @@ pub struct Member {
 
 impl Member {
     /// Returns a member of the default zone.
-    pub fn new(id: NodeId, label: impl Into<Arc<str>>, vnodes: u16) -> Member {
-        Member { id, label: label.into(), vnodes, zone: Zone::default() }
+    pub fn new(id: NodeId, name: impl Into<Arc<str>>, vnodes: u16) -> Member {
+        Member { id, name: name.into(), vnodes, zone: Zone::default() }
     }
 }
 
@@ -442,7 +443,7 @@ pub struct RangeMove {
 #[derive(Clone, PartialEq)]
 struct WeightedNode {
     id: NodeId,
-    label: Arc<str>,
+    name: Arc<str>,
     weight: f64,
     zone: Zone,
 }
@@ -451,19 +452,19 @@ impl WeightedNode {
     /// Returns a node that has no id yet.
     fn new(name: &str, weight: f64, zone: Zone) -> WeightedNode {
         // `max` turns NaN into 0, so that a ring equals itself.
-        WeightedNode { id: NodeId(0), label: name.into(), weight: weight.max(0.0), zone }
+        WeightedNode { id: NodeId(0), name: name.into(), weight: weight.max(0.0), zone }
     }
 
     fn from_member(member: &Member) -> WeightedNode {
         let weight = f64::from(member.vnodes) / f64::from(DEFAULT_VNODES);
-        let Member { id, label, zone, .. } = member.clone();
-        WeightedNode { id, label, weight, zone }
+        let Member { id, name, zone, .. } = member.clone();
+        WeightedNode { id, name, weight, zone }
     }
 
     fn member(&self, vnodes: u16) -> Member {
         Member {
             id: self.id,
-            label: Arc::clone(&self.label),
+            name: Arc::clone(&self.name),
             vnodes: weighted_vnodes(vnodes, self.weight),
             zone: self.zone.clone(),
         }
@@ -516,17 +517,17 @@ pub fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
     (unclamped_vnodes(vnodes, weight) as u16).clamp(1, MAX_VNODES)
 }
 
-/// Returns the tokens of one member. Each is the hash of its label, a zero byte and the vnode's
+/// Returns the tokens of one member. Each is the hash of its name, a zero byte and the vnode's
 /// number as two little-endian bytes. A higher weight adds tokens and moves none. Changing this
 /// moves every key of every cluster.
-fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Token> {
+fn member_tokens(member: &Member, owns_name: bool) -> impl Iterator<Item = Token> {
     // All tokens share one buffer, in which only the vnode's number changes.
-    let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
-    let number_bytes = member.label.len() + 1..member.label.len() + 3;
+    let mut bytes = [member.name.as_bytes(), &[0; 3]].concat();
+    let number_bytes = member.name.len() + 1..member.name.len() + 3;
 
-    // A member that shares its label hashes its id too. Otherwise all its tokens would collide with
-    // those of the label's owner, and it would get no keys.
-    if !owns_label {
+    // A member that shares its name hashes its id too. Otherwise all its tokens would collide with
+    // those of the name's owner, and it would get no keys.
+    if !owns_name {
         bytes.extend(member.id.0.to_le_bytes());
     }
     (0..member.vnodes).map(move |vnode| {

@@ -42,7 +42,7 @@ pub use key::{ByToken, Key, scatter};
 pub(crate) use limits::MAX_TRANSACTION_READ_BYTES;
 pub use limits::{
     DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, DEFAULT_VNODES, LimitError, Limits, MAX_NODES,
-    MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES, check_label, check_new_label,
+    MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES, check_name, check_new_name,
 };
 pub use named_enum::{named_enum, serde_by_name};
 pub(crate) use transaction::IntentChange;
@@ -51,7 +51,7 @@ pub(crate) use update::Lineage;
 pub use update::{Condition, KeyChange, Unchanged};
 pub use violation::{Invariant, Violation};
 
-/// A node's id. The topology assigns it and never reuses it. Users see the node's label instead.
+/// A node's id. The topology assigns it and never reuses it. Users see the node's name instead.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

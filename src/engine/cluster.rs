@@ -18,7 +18,7 @@ use std::thread;
 
 use kvsim_core::ring::{Member, Ring};
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, check_new_label};
+use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, check_new_name};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
     AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode,
@@ -453,7 +453,7 @@ impl EngineCluster {
         let members = self.local()?.sites();
         let followers = self.follower_names(name)?;
         for name in std::iter::once(name).chain(followers.iter().map(String::as_str)) {
-            check_new_label(name)?;
+            check_new_name(name)?;
             if members.iter().any(|site| site.name.eq_ignore_ascii_case(name)) {
                 return Err(Error::NodeExists { label: name.to_owned() });
             }

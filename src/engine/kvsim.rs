@@ -118,7 +118,7 @@ impl Client for LiveClient {
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let status: StatusPage = page(self, node, "/status")?;
         let ring = ring(self, node)?;
-        let endpoint = |node: NodeAddr| Endpoint::named(&node.label, &node.address);
+        let endpoint = |node: NodeAddr| Endpoint::named(&node.name, &node.address);
         let members: Vec<Endpoint> = ring.nodes().into_iter().map(endpoint).collect();
         let gossip: MembersPage = page(self, node, "/members")?;
         let suspected = gossip.members.into_iter().filter(|member| member.state != MemberState::Up);
@@ -136,7 +136,7 @@ impl Client for LiveClient {
             suspected: suspected.map(|member| member.node).collect(),
             leader,
             placement: Box::new(move |key: &Key| {
-                ring.owners(key).map(|member| member.label.to_string()).collect()
+                ring.owners(key).map(|member| member.name.to_string()).collect()
             }),
         })
     }

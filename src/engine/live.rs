@@ -64,7 +64,7 @@ use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeAddr {
     /// The name of the node.
-    pub label: String,
+    pub name: String,
     /// The address as `host:port`.
     pub address: String,
     /// The node expected at that address; `None` accepts any.
@@ -73,7 +73,7 @@ pub(crate) struct NodeAddr {
 
 impl fmt::Display for NodeAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} at {}", self.label, self.address)
+        write!(f, "node {} at {}", self.name, self.address)
     }
 }
 
@@ -158,13 +158,13 @@ impl LiveClient {
     /// may answer.
     pub(crate) fn ask(
         &self,
-        label: &str,
+        name: &str,
         address: &str,
         request: NodeRequest,
     ) -> Result<NodeResponse, Error> {
         let member = self.routing.nodes().into_iter().find(|member| member.address == address);
         let node = member.unwrap_or(NodeAddr {
-            label: label.to_owned(),
+            name: name.to_owned(),
             address: address.to_owned(),
             identity: None,
         });
@@ -181,7 +181,7 @@ impl LiveClient {
 
     /// Returns the names of the nodes.
     pub(crate) fn nodes(&self) -> Vec<String> {
-        self.routing.labels()
+        self.routing.names()
     }
 
     /// Returns true if the client shards the keys over independent nodes.
@@ -205,7 +205,7 @@ impl LiveClient {
         let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
         let total = self.routing.members.len();
         let answers = pages.iter().filter(|(_, page)| page.is_some());
-        let reached: Vec<&str> = answers.map(|(node, _)| &*node.label).collect();
+        let reached: Vec<&str> = answers.map(|(node, _)| &*node.name).collect();
 
         let mut nodes = counted(total, "node");
         if reached.len() != total {
@@ -328,12 +328,12 @@ impl LiveClient {
         Ok(())
     }
 
-    /// Returns the node called `label`, or all nodes if it is `None`.
-    fn select(&self, label: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
-        let Some(label) = label else { return Ok(self.routing.nodes()) };
-        match self.routing.nodes().into_iter().find(|node| node.label == label) {
+    /// Returns the node called `name`, or all nodes if it is `None`.
+    fn select(&self, name: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
+        let Some(name) = name else { return Ok(self.routing.nodes()) };
+        match self.routing.nodes().into_iter().find(|node| node.name == name) {
             Some(node) => Ok(vec![node]),
-            None => Err(Error::UnknownNode { label: label.to_owned(), known: self.nodes() }),
+            None => Err(Error::UnknownNode { label: name.to_owned(), known: self.nodes() }),
         }
     }
 

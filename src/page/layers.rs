@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use kvsim_core::ring::{Member, weighted_vnodes};
 use kvsim_core::types::{Key, escape};
 use kvsim_sim::api::recording::{
-    KeySample, Label, Movement, RecordedEvent, Recording, RingMember, ShortKey,
+    KeySample, Movement, NodeName, RecordedEvent, Recording, RingMember, ShortKey,
 };
 use kvsim_sim::api::summary::copies_by_node;
 use kvsim_sim::cluster::Cluster;
@@ -330,7 +330,7 @@ pub struct Preview {
     dots: String,
     walk: Option<Walk>,
     /// The number of copies that each node would hold.
-    copies: Vec<(Label, u64)>,
+    copies: Vec<(NodeName, u64)>,
 }
 
 /// Draws the keys of `cluster` on a ring with other settings. The nodes keep their weights. Takes
@@ -347,7 +347,7 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
     let keys = cluster.world_view().stored_keys().keys;
     let copies = copies_by_node(&keys, &dial.ring, usize::MAX);
     let copies_of =
-        |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
+        |member: &Member| (member.name.clone(), copies.get(&member.id).copied().unwrap_or(0));
     Preview {
         settings: RingSettings::new(cluster, vnodes, replicas),
         arcs: dial.arcs(),

@@ -251,11 +251,11 @@ impl Simulation {
         let Err(error) = result else { return };
 
         let was_restored = |name: &str| {
-            self.recovered_members.iter().any(|member| member.label.eq_ignore_ascii_case(name))
+            self.recovered_members.iter().any(|member| member.name.eq_ignore_ascii_case(name))
         };
         let is_surprising = match error.cluster_error() {
-            Some(Error::NodeExists { label }) => was_restored(label),
-            Some(Error::UnknownNode { label, .. }) => !was_restored(label),
+            Some(Error::NodeExists { label: name }) => was_restored(name),
+            Some(Error::UnknownNode { label: name, .. }) => !was_restored(name),
             _ => false,
         };
         if is_surprising {

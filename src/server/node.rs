@@ -37,7 +37,7 @@ use log::{info, warn};
 use tokio::runtime::{Builder, Runtime};
 
 pub use self::error::NodeError;
-use kvsim_core::types::check_label;
+use kvsim_core::types::check_name;
 use kvsim_sim::api::ClusterSettings;
 
 use self::event_loop::{NodeExit, NodeLoop};
@@ -54,7 +54,7 @@ pub struct NodeFlags {
     pub port: u16,
 
     /// The node's name [default: the port]
-    #[arg(long, value_name = "NAME", value_parser = parse_label)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub id: Option<String>,
 
     /// A node of the cluster to join. Without it, a new directory starts a new cluster
@@ -75,8 +75,8 @@ fn parse_advertised_address(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn parse_label(text: &str) -> Result<String, String> {
-    check_label(text).map_err(|error| error.to_string())?;
+fn parse_name(text: &str) -> Result<String, String> {
+    check_name(text).map_err(|error| error.to_string())?;
     Ok(text.to_owned())
 }
 
@@ -111,7 +111,7 @@ pub struct NodeSettings {
 
 impl NodeSettings {
     /// Returns the name of a new node.
-    fn label(&self) -> String {
+    fn name(&self) -> String {
         self.flags.id.clone().unwrap_or_else(|| self.flags.port.to_string())
     }
 

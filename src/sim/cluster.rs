@@ -175,7 +175,7 @@ impl Cluster {
         interrupt: Arc<AtomicBool>,
     ) -> Result<(Cluster, OpenReport), Error> {
         config.validate()?;
-        let (dir, labels) = world::disks::ClusterDir::open(&mut config, backing)?;
+        let (dir, names) = world::disks::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
         let mut cluster = Cluster {
@@ -192,7 +192,7 @@ impl Cluster {
         if report.is_new {
             data_dir::create(&mut cluster)?;
         } else {
-            data_dir::recover(&mut cluster, &labels, &mut report)?;
+            data_dir::recover(&mut cluster, &names, &mut report)?;
             // Save the markers now, so that an older copy is recognised as stale even if this
             // session is killed.
             cluster.world.save_marks();
@@ -227,9 +227,9 @@ impl Cluster {
 
     /// Adds a node with `weight` times `vnodes` tokens to the smallest
     /// [zone](ClusterBuilder::zones), and waits until the ring has changed.
-    pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
+    pub fn add_node(&mut self, name: &str, weight: f64) -> Result<RingChangeReport, Error> {
         let result = self.run_admin(AdminCommand::AddNode {
-            label: label.to_owned(),
+            name: name.to_owned(),
             weight,
             zone: None,
             via: None,
@@ -242,8 +242,8 @@ impl Cluster {
     }
 
     /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
-    pub fn remove_node(&mut self, label: &str, force: bool) -> Result<RingChangeReport, Error> {
-        self.remove_nodes(&[label], force)
+    pub fn remove_node(&mut self, name: &str, force: bool) -> Result<RingChangeReport, Error> {
+        self.remove_nodes(&[name], force)
     }
 
     /// Runs the next event. Returns false if there is none.
@@ -319,7 +319,7 @@ impl Cluster {
         self.world.now
     }
 
-    /// Returns the labels of all nodes, sorted.
+    /// Returns the names of all nodes, sorted.
     pub fn members(&self) -> Vec<String> {
         self.world.hosts.members()
     }

@@ -44,7 +44,7 @@ pub use writer::{HistoryFormat, write};
 
 use std::collections::BTreeSet;
 
-use crate::api::recording::Label;
+use crate::api::recording::NodeName;
 pub use crate::api::stats::OpStatus;
 use kvsim_core::types::{Duration, Time, Value};
 
@@ -56,7 +56,7 @@ pub struct RecordedOp {
     /// The number of the client.
     pub client: u64,
     /// The node that the request was sent to, if that is known. No verdict depends on it.
-    pub node: Option<Label>,
+    pub node: Option<NodeName>,
     /// The key.
     pub key: Value,
     pub action: Action,
@@ -155,14 +155,14 @@ pub type HistoryFault = FaultPeriod<Moment>;
 
 /// Interned node names, shared by millions of operations.
 #[derive(Debug, Default)]
-struct NodeNames(BTreeSet<Label>);
+struct NodeNames(BTreeSet<NodeName>);
 
 impl NodeNames {
-    fn share(&mut self, name: &str) -> Label {
+    fn share(&mut self, name: &str) -> NodeName {
         if let Some(shared_name) = self.0.get(name) {
             return shared_name.clone();
         }
-        let shared_name = Label::from(name);
+        let shared_name = NodeName::from(name);
         self.0.insert(shared_name.clone());
         shared_name
     }

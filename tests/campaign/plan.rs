@@ -289,13 +289,13 @@ impl NemesisOp {
     pub(super) fn command(&self) -> Option<AdminCommand> {
         Some(match self {
             NemesisOp::Join(node, weight, zone) => AdminCommand::AddNode {
-                label: node.clone(),
+                name: node.clone(),
                 weight: *weight,
                 zone: zone.clone(),
                 via: None,
             },
             NemesisOp::Leave { nodes, force } => {
-                AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force }
+                AdminCommand::RemoveNodes { names: nodes.clone(), force: *force }
             }
             NemesisOp::Repair => AdminCommand::Repair,
             NemesisOp::Clear => AdminCommand::ClearData,

@@ -244,7 +244,7 @@ impl Observer for Watcher {
         let losses = world.hosts.ids().flat_map(|node| self.losses_of(world, *node));
         let totals = world.hosts.ids().filter_map(|node| hints::check_bytes(world, *node));
         report.violations.extend(
-            losses.chain(totals).map(|finding| finding.with_labels(|node| world.hosts.label(node))),
+            losses.chain(totals).map(|finding| finding.with_labels(|node| world.hosts.name(node))),
         );
         report.checked.extend([
             ("watched", self.memberships.beliefs),

@@ -128,7 +128,7 @@ fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
     let std::task::Poll::Ready(Err(error)) = job.poll(cluster) else {
         panic!("the job has not failed")
     };
-    assert!(matches!(&error, Error::ClearUnconfirmed { label } if label == node), "{error}");
+    assert!(matches!(&error, Error::ClearUnconfirmed { label: name } if name == node), "{error}");
     assert!(error.is_indeterminate());
 }
 

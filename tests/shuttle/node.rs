@@ -286,9 +286,9 @@ fn open_replica(
     sync: SyncPolicy,
     topology: &Arc<Topology>,
 ) -> Replica {
-    let label = format!("node{}", node.0);
+    let name = format!("node{}", node.0);
     let cache = &mut TopologyCache::default();
-    Replica::open(on(disk), node, &label, 1, store_options(sync), Arc::clone(topology), cache)
+    Replica::open(on(disk), node, &name, 1, store_options(sync), Arc::clone(topology), cache)
         .unwrap()
         .0
 }

@@ -27,11 +27,11 @@ impl Store for kvsim_core::KeyValueStore {
     const NAME: &str = "kvsim";
 
     fn open(directory: &Path) -> Result<Self> {
-        let labels = ["node1", "node2", "node3"];
+        let names = ["node1", "node2", "node3"];
         let store =
-            Self::builder().directory(directory).cache_bytes(CACHE_BYTES / labels.len()).build()?;
-        for label in labels {
-            store.add_server(label)?;
+            Self::builder().directory(directory).cache_bytes(CACHE_BYTES / names.len()).build()?;
+        for name in names {
+            store.add_server(name)?;
         }
         Ok(store)
     }

@@ -150,8 +150,8 @@ impl Builder {
     /// # let path = directory.path();
     /// let builder = || kvsim_core::KeyValueStore::builder().directory(path);
     /// let store = builder().build()?;
-    /// for label in ["node1", "node2", "node3"] {
-    ///     store.add_server(label)?;
+    /// for name in ["node1", "node2", "node3"] {
+    ///     store.add_server(name)?;
     /// }
     /// store.set("apple", "red")?;
     /// drop(store);

@@ -263,8 +263,8 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
 
 impl NodeFacts for InlineDriver {
     fn name(&self, node: NodeId) -> String {
-        match self.topology().label(node) {
-            Some(label) => label.to_string(),
+        match self.topology().name(node) {
+            Some(name) => name.to_string(),
             None => "a node that left".to_owned(),
         }
     }

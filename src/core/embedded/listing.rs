@@ -148,14 +148,14 @@ impl KeyValueStore {
     /// assert_eq!(store.keys_for_server("node1")?, [b"apple".to_vec(), b"pear".to_vec()]);
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn keys_for_server(&self, label: &str) -> Result<Vec<Vec<u8>>, Error> {
+    pub fn keys_for_server(&self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
         let inner = self.enter("keys_for_server")?;
         let topology = inner.driver.topology();
-        let member = topology.find(label).filter(|member| *member.label == *label);
+        let member = topology.find(name).filter(|member| *member.name == *name);
         let nodes = inner.driver.nodes();
         let Some(replica) = member.and_then(|member| nodes.get(member.id)) else {
             return Err(ClusterError::UnknownNode {
-                label: label.to_owned(),
+                label: name.to_owned(),
                 known: self.servers(),
             }
             .into());

@@ -60,7 +60,7 @@ pub fn on_disk(
         cluster_uid: boot_id::random(),
         has_zones: false,
     };
-    let (directory, labels) = Directory::open(path, &manifest)?;
+    let (directory, names) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;
     directory.check_flags(given_replicas, given_vnodes)?;
     if directory.is_new {
@@ -72,12 +72,12 @@ pub fn on_disk(
     let Manifest { replicas, vnodes, .. } = directory.format;
     let settings = StoreSettings { replicas, vnodes, boot: Some(boot_id::id()), ..settings };
     let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
-    recover(inner, &labels)
+    recover(inner, &names)
 }
 
-/// Loads the server directories `labels` into an empty store, and finishes any interrupted ring
+/// Loads the server directories `names` into an empty store, and finishes any interrupted ring
 /// change.
-pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
+pub fn recover(mut inner: StoreInner, names: &[String]) -> Result<StoreInner, Error> {
     let mut recovery = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
         recovery.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
@@ -86,9 +86,9 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
 
     // Replay each WAL. An incomplete one is an error only if it turns out to be needed.
     let mut incomplete = IncompleteWals::default();
-    for label in labels {
-        if let Err(error) = recovery.open(&mut inner, label) {
-            incomplete.defer(label, error)?;
+    for name in names {
+        if let Err(error) = recovery.open(&mut inner, name) {
+            incomplete.defer(name, error)?;
         }
     }
 
@@ -96,9 +96,9 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     let newest = recovery.topologies.iter().max_by_key(|topology| topology.epoch());
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
     let members = newest.nodes();
-    let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+    let members: Vec<&str> = members.iter().map(|member| &*member.name).collect();
     incomplete.refuse_needed(&members)?;
-    recovery.orphans.extend(incomplete.into_labels());
+    recovery.orphans.extend(incomplete.into_names());
     if recovery.topologies.is_empty() {
         recovery.expect_empty_store(&inner)?;
     }
@@ -113,16 +113,16 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
 
     // Install the servers, and remove the directories that the topology does not name.
     inner.driver.adopt(Arc::clone(&newest));
-    for (label, replica) in recovery.opened {
+    for (name, replica) in recovery.opened {
         let node = replica.id();
         inner.driver.insert(Arc::new(replica));
-        if newest.label(node).is_none() {
-            inner.retire(node, &label);
+        if newest.name(node).is_none() {
+            inner.retire(node, &name);
         }
     }
     inner.update_manifest();
-    for label in recovery.orphans.iter().chain(&recovery.removed) {
-        inner.remove_directory(label);
+    for name in recovery.orphans.iter().chain(&recovery.removed) {
+        inner.remove_directory(name);
     }
 
     // A full disk does not fail the open, because the data can still be read.
@@ -145,26 +145,26 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
 impl StoreInner {
     /// Moves aside a directory that has the name of a new server. A store in memory deletes it
     /// instead.
-    pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
+    pub fn vacate(&self, name: &str) -> Result<(), StorageError> {
         match &self.directory {
-            Some(directory) => directory.vacate(label).map(drop),
-            None => Wal::remove(&*self.disk, label),
+            Some(directory) => directory.vacate(name).map(drop),
+            None => Wal::remove(&*self.disk, name),
         }
     }
 
     /// Creates the replica of a server that is about to join. No directory may have its name.
     pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
         let (replica, _) =
-            self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
+            self.open_replica(member.id, &member.name, &mut TopologyCache::default())?;
         self.begin_boot(&replica)?;
         Ok(replica)
     }
 
     /// Returns the identity in every header of a server's WAL.
-    pub fn wal_identity(&self, label: &str) -> WalIdentity {
+    pub fn wal_identity(&self, name: &str) -> WalIdentity {
         let cluster_uid =
             self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
-        directory::wal_identity(cluster_uid, label)
+        directory::wal_identity(cluster_uid, name)
     }
 
     /// Saves each WAL's synced position, so that the directory can act as a
@@ -190,18 +190,18 @@ impl StoreInner {
         let nodes = self.driver.nodes();
         // A WAL that has failed has no known end, and is left out.
         let wals = nodes.iter().filter_map(|replica| {
-            let label = topology.label(replica.id())?.to_string();
-            Some((label, replica.synced_state()?))
+            let name = topology.name(replica.id())?.to_string();
+            Some((name, replica.synced_state()?))
         });
         directory.note_closed(&wals.collect(), None);
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which
     /// changes nothing.
-    fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
+    fn open_replica(&self, node: NodeId, name: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
-        let uid = self.wal_identity(label).uid;
-        Replica::open(disk, node, label, uid, self.settings.store(), self.topology(), cache)
+        let uid = self.wal_identity(name).uid;
+        Replica::open(disk, node, name, uid, self.settings.store(), self.topology(), cache)
     }
 
     /// Records this boot in the replica's WAL. That must precede the first acknowledged write.
@@ -241,8 +241,8 @@ impl StoreInner {
         let mut possible_loss = false;
         for node in self.servers_where(Replica::is_recovering) {
             possible_loss |= self.change(&topology, Change::Restore(node))?.possible_loss;
-            if let Some(label) = topology.label(node) {
-                restored.push(label);
+            if let Some(name) = topology.name(node) {
+                restored.push(name);
             }
         }
 
@@ -304,7 +304,7 @@ type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 /// The servers' directories, classified by their contents.
 #[derive(Default)]
 struct StoreRecovery {
-    /// Every topology found so far. They agree on each label's node id, because a label gets a new
+    /// Every topology found so far. They agree on each name's node id, because a name gets a new
     /// id only after its old directory is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
@@ -324,31 +324,30 @@ struct StoreRecovery {
 }
 
 impl StoreRecovery {
-    /// Opens the WAL in the directory `label`, if it is a server's.
-    fn open(&mut self, inner: &mut StoreInner, label: &str) -> Result<(), StorageError> {
-        if Wal::is_removed(&*inner.disk, label)? {
-            self.removed.push(label.to_owned());
+    /// Opens the WAL in the directory `name`, if it is a server's.
+    fn open(&mut self, inner: &mut StoreInner, name: &str) -> Result<(), StorageError> {
+        if Wal::is_removed(&*inner.disk, name)? {
+            self.removed.push(name.to_owned());
             return Ok(());
         }
 
         // Opening a directory without a WAL would create an empty one, and hide the data loss.
-        let node =
-            if Wal::exists(&*inner.disk, label)? { self.node_id(inner, label)? } else { None };
+        let node = if Wal::exists(&*inner.disk, name)? { self.node_id(inner, name)? } else { None };
         let Some(node) = node else {
-            self.orphans.push(label.to_owned());
+            self.orphans.push(name.to_owned());
             return Ok(());
         };
 
-        let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
+        let (replica, mut recovered) = inner.open_replica(node, name, &mut self.cache)?;
         self.check_origin(
-            label,
+            name,
             &replica.topology(),
             recovered.wal.last_sequence,
             replica.is_recovering(),
         )?;
         replica.check_mark(&self.marks, &mut recovered)?;
-        inner.notes.extend(recovered.wal.note(label));
-        inner.notes.extend(recovered.rollback_note(label));
+        inner.notes.extend(recovered.wal.note(name));
+        inner.notes.extend(recovered.rollback_note(name));
 
         // New versions must be above those in the WAL, even if the machine's clock was set back
         // since.
@@ -357,35 +356,35 @@ impl StoreRecovery {
 
         self.cleared_before = self.cleared_before.max(recovered.cleared_before);
         self.topologies.push(replica.topology());
-        self.opened.push((label.to_owned(), replica));
+        self.opened.push((name.to_owned(), replica));
         Ok(())
     }
 
-    /// Returns the node id of server `label`, from the topologies found so far or from its own WAL.
+    /// Returns the node id of server `name`, from the topologies found so far or from its own WAL.
     fn node_id(
         &mut self,
         inner: &mut StoreInner,
-        label: &str,
+        name: &str,
     ) -> Result<Option<NodeId>, StorageError> {
-        if let Some(node) = self.find(label) {
+        if let Some(node) = self.find(name) {
             return Ok(Some(node));
         }
 
         // A replica cannot be opened without its node id, so the WAL is first read on its own.
         let wal = WalSummary::read(
             Arc::clone(&inner.disk),
-            inner.wal_identity(label),
+            inner.wal_identity(name),
             inner.settings.store().wal,
         )?;
-        inner.notes.extend(wal.recovery.note(label));
+        inner.notes.extend(wal.recovery.note(name));
 
         if let Some(topology) = wal.topology.and_then(|encoded| self.cache.decode(&encoded)) {
-            self.check_origin(label, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
+            self.check_origin(name, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
             self.topologies.push(topology);
         }
-        let node = self.find(label);
+        let node = self.find(name);
         if node.is_none() && wal.is_recovering {
-            self.emptied.push(label.to_owned());
+            self.emptied.push(name.to_owned());
         }
         Ok(node)
     }
@@ -393,29 +392,29 @@ impl StoreRecovery {
     /// Fails if a WAL that ends with `topology` and `sequence` comes from a copy of the directory.
     fn check_origin(
         &self,
-        label: &str,
+        name: &str,
         topology: &Topology,
         sequence: u64,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
         self.closed.check(
-            label,
+            name,
             WalState::new(topology.epoch(), &topology.encode(), sequence),
             is_recovering,
         )
     }
 
     /// Returns the highest node id that a topology found so far gives to exactly this name.
-    fn find(&self, label: &str) -> Option<NodeId> {
-        let members = self.topologies.iter().filter_map(|topology| topology.find(label));
-        members.filter(|member| *member.label == *label).map(|member| member.id).max()
+    fn find(&self, name: &str) -> Option<NodeId> {
+        let members = self.topologies.iter().filter_map(|topology| topology.find(name));
+        members.filter(|member| *member.name == *name).map(|member| member.id).max()
     }
 
     /// Fails if the store should have servers. Call it when no WAL has a topology.
     fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
         // This server may have been the only member before its corrupt WAL was moved aside.
-        if let Some(label) = self.emptied.first() {
-            return Err(StorageError::NothingIntact { label: label.clone() });
+        if let Some(name) = self.emptied.first() {
+            return Err(StorageError::NothingIntact { label: name.clone() });
         }
         directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
     }
@@ -431,9 +430,9 @@ impl StoreRecovery {
             if newest.record().members.contains(&joiner) {
                 continue;
             }
-            if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
+            if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.name) {
                 self.orphans.remove(index);
-                self.open(inner, &joiner.label)?;
+                self.open(inner, &joiner.name)?;
             }
         }
         Ok(())
@@ -447,7 +446,7 @@ impl StoreRecovery {
         inner: &mut StoreInner,
         newest: &Topology,
     ) -> Result<(), StorageError> {
-        for member @ Member { id, label, .. } in &newest.nodes() {
+        for member @ Member { id, name, .. } in &newest.nodes() {
             let mut replicas = self.opened.iter().map(|(_, replica)| replica);
             let replica = replicas.find(|replica| replica.id() == *id);
             // A member's WAL always contains a topology, so a WAL without one is not the original.
@@ -459,25 +458,25 @@ impl StoreRecovery {
                 continue;
             }
             if !inner.settings.recover_prefix {
-                return Err(StorageError::missing_wal(label));
+                return Err(StorageError::missing_wal(name));
             }
 
             match replica {
                 Some(replica) => replica.mark_recovering()?,
                 None => {
                     if let Some(directory) = &inner.directory {
-                        directory.vacate_if_removed(label)?;
+                        directory.vacate_if_removed(name)?;
                     }
                     // The new WAL must be on neither list: `recover` moves removed and orphaned
                     // directories aside.
-                    self.removed.retain(|removed| **removed != **label);
-                    let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
+                    self.removed.retain(|removed| **removed != **name);
+                    let (replica, _) = inner.open_replica(*id, name, &mut self.cache)?;
                     replica.mark_recovering()?;
-                    self.opened.push((label.to_string(), replica));
-                    self.orphans.retain(|orphan| **orphan != **label);
+                    self.opened.push((name.to_string(), replica));
+                    self.orphans.retain(|orphan| **orphan != **name);
                 }
             }
-            inner.notes.push(directory::missing_wal_note(label));
+            inner.notes.push(directory::missing_wal_note(name));
         }
         Ok(())
     }

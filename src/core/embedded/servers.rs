@@ -14,7 +14,7 @@ use crate::ring::{Member, weighted_vnodes};
 use crate::storage::wal::Wal;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, PoisonError, thread};
-use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
+use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_name};
 
 /// The data that a ring change moved, or its error.
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
@@ -41,10 +41,10 @@ impl KeyValueStore {
     /// assert_eq!(store.add_server("NODE1").unwrap_err().code(), "KV-E134");
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn add_server(&self, label: &str) -> Result<bool, Error> {
+    pub fn add_server(&self, name: &str) -> Result<bool, Error> {
         let inner = self.enter("add_server")?;
-        check_joiner(label, 1.0)?;
-        Ok(inner.add(&inner.ring_lock.wait(), label, 1.0)?)
+        check_joiner(name, 1.0)?;
+        Ok(inner.add(&inner.ring_lock.wait(), name, 1.0)?)
     }
 
     /// Like [`add_server`](KeyValueStore::add_server), but the server takes `weight` times the
@@ -62,10 +62,10 @@ impl KeyValueStore {
     /// assert!(store.keys_for_server("large")?.len() > store.keys_for_server("small")?.len());
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
+    pub fn add_weighted_server(&self, name: &str, weight: f64) -> Result<bool, Error> {
         let inner = self.enter("add_weighted_server")?;
-        check_joiner(label, weight)?;
-        Ok(inner.add(&inner.ring_lock.wait(), label, weight)?)
+        check_joiner(name, weight)?;
+        Ok(inner.add(&inner.ring_lock.wait(), name, weight)?)
     }
 
     /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of
@@ -81,10 +81,10 @@ impl KeyValueStore {
     /// assert!(!store.try_add_server("node1")?);
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn try_add_server(&self, label: &str) -> Result<bool, Error> {
+    pub fn try_add_server(&self, name: &str) -> Result<bool, Error> {
         let inner = self.enter("try_add_server")?;
-        check_joiner(label, 1.0)?;
-        Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
+        check_joiner(name, 1.0)?;
+        Ok(inner.add(&inner.try_ring_lock()?, name, 1.0)?)
     }
 
     /// Moves a server's data to the other servers, then removes it. Returns false if there is no
@@ -108,9 +108,9 @@ impl KeyValueStore {
     /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
+    pub fn remove_server(&self, name: &str) -> Result<bool, Error> {
         let inner = self.enter("remove_server")?;
-        server_existed(inner.remove(&inner.ring_lock.wait(), label))
+        server_existed(inner.remove(&inner.ring_lock.wait(), name))
     }
 
     /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes
@@ -127,9 +127,9 @@ impl KeyValueStore {
     /// assert!(!store.try_remove_server("node1")?);
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
-    pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
+    pub fn try_remove_server(&self, name: &str) -> Result<bool, Error> {
         let inner = self.enter("try_remove_server")?;
-        server_existed(inner.remove(&inner.try_ring_lock()?, label))
+        server_existed(inner.remove(&inner.try_ring_lock()?, name))
     }
 
     /// Returns the servers' names, sorted. An addition or a removal shows only once it is complete.
@@ -143,10 +143,10 @@ impl KeyValueStore {
     /// ```
     pub fn servers(&self) -> Vec<String> {
         let topology = self.inner().driver.topology();
-        let mut labels: Vec<String> =
-            topology.record().members.iter().map(|member| member.label.to_string()).collect();
-        labels.sort_unstable();
-        labels
+        let mut names: Vec<String> =
+            topology.record().members.iter().map(|member| member.name.to_string()).collect();
+        names.sort_unstable();
+        names
     }
 
     /// Returns the number of servers.
@@ -186,7 +186,7 @@ impl KeyValueStore {
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
-    /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
+    /// # for name in ["node1", "node2", "node3", "node4"] { store.add_server(name)?; }
     /// assert_eq!(store.servers_for_key("apple")?.len(), 3);
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
@@ -199,8 +199,8 @@ impl KeyValueStore {
         }
         Ok(replicas
             .iter()
-            .filter_map(|node| topology.label(*node))
-            .map(|label| label.to_string())
+            .filter_map(|node| topology.name(*node))
+            .map(|name| name.to_string())
             .collect())
     }
 
@@ -236,7 +236,7 @@ impl KeyValueStore {
         let topology = inner.changeable_topology()?;
         inner.publish_empty_ring(&topology)?;
         for member in &topology.record().members {
-            inner.retire(member.id, &member.label);
+            inner.retire(member.id, &member.name);
         }
         Ok(())
     }
@@ -265,21 +265,21 @@ impl KeyValueStore {
 
 impl StoreInner {
     /// Returns false if the server already exists.
-    fn add(&self, _: &RingGuard, label: &str, weight: f64) -> ChangeResult<bool> {
+    fn add(&self, _: &RingGuard, name: &str, weight: f64) -> ChangeResult<bool> {
         let topology = self.changeable_topology()?;
-        if topology.find(label).is_some_and(|member| *member.label == *label) {
+        if topology.find(name).is_some_and(|member| *member.name == *name) {
             return Ok(false);
         }
 
         let record = topology.record();
         let vnodes = weighted_vnodes(record.vnodes, weight);
-        let member = node::admission(&topology, label, vnodes)
+        let member = node::admission(&topology, name, vnodes)
             .map_err(|rejection| rejected(rejection, &topology))?;
 
         // An old directory of that name is moved aside first, because a failed join deletes the
         // directory.
-        self.vacate(label)?;
-        let replica = self.open_joiner(&member).inspect_err(|_| self.remove_directory(label))?;
+        self.vacate(name)?;
+        let replica = self.open_joiner(&member).inspect_err(|_| self.remove_directory(name))?;
         self.admit(&topology, member, replica)?;
         Ok(true)
     }
@@ -296,7 +296,7 @@ impl StoreInner {
         self.driver.insert(Arc::new(replica));
 
         if let Err(error) = self.change(topology, Change::Add(member.clone())) {
-            self.retire_if_known(member.id, &member.label);
+            self.retire_if_known(member.id, &member.name);
             return Err(error);
         }
 
@@ -305,16 +305,16 @@ impl StoreInner {
         Ok(())
     }
 
-    fn remove(&self, _: &RingGuard, label: &str) -> ChangeResult<()> {
+    fn remove(&self, _: &RingGuard, name: &str) -> ChangeResult<()> {
         let topology = self.changeable_topology()?;
-        let leaver = self.member(label)?.id;
+        let leaver = self.member(name)?.id;
         if topology.record().members.len() == 1 {
             self.remove_last(&topology, leaver)?;
         } else {
             let change = self.check_removal(&topology, leaver)?;
             self.change(&topology, change)?;
         }
-        self.retire(leaver, label);
+        self.retire(leaver, name);
         Ok(())
     }
 
@@ -361,17 +361,17 @@ impl StoreInner {
         self.driver.fence(&next).map_err(|node| self.aborted(node, topology))
     }
 
-    /// Returns the member called `label`. Fails with E133 if there is none.
-    pub fn member(&self, label: &str) -> Result<Member, ClusterError> {
+    /// Returns the member called `name`. Fails with E133 if there is none.
+    pub fn member(&self, name: &str) -> Result<Member, ClusterError> {
         let topology = self.driver.topology();
         // `find` ignores case, but the caller must give the exact name.
-        if let Some(member) = topology.find(label)
-            && *member.label == *label
+        if let Some(member) = topology.find(name)
+            && *member.name == *name
         {
             return Ok(member.clone());
         }
-        let known = topology.nodes().into_iter().map(|member| member.label.to_string()).collect();
-        Err(ClusterError::UnknownNode { label: label.to_owned(), known })
+        let known = topology.nodes().into_iter().map(|member| member.name.to_string()).collect();
+        Err(ClusterError::UnknownNode { label: name.to_owned(), known })
     }
 
     /// Returns the servers that `selects` accepts.
@@ -395,20 +395,20 @@ impl StoreInner {
         let mut leftovers: Vec<(NodeId, Arc<str>)> = Vec::new();
         for replica in self.driver.nodes().iter() {
             let node = replica.id();
-            // The label is only in the server's own topology, which dates from the failed join.
-            if topology.label(node).is_none()
-                && let Some(label) = replica.topology().label(node)
+            // The name is only in the server's own topology, which dates from the failed join.
+            if topology.name(node).is_none()
+                && let Some(name) = replica.topology().name(node)
             {
-                leftovers.push((node, Arc::clone(label)));
+                leftovers.push((node, Arc::clone(name)));
             }
         }
-        for (node, label) in &leftovers {
-            self.retire_if_known(*node, label);
+        for (node, name) in &leftovers {
+            self.retire_if_known(*node, name);
         }
 
         // If one remains, report the WAL failure that keeps it.
         let nodes = self.driver.nodes();
-        let leftover = nodes.iter().find(|replica| topology.label(replica.id()).is_none());
+        let leftover = nodes.iter().find(|replica| topology.name(replica.id()).is_none());
         let Some(leftover) = leftover else { return Ok(topology) };
         match nodes.iter().find_map(|replica| replica.store().failure()) {
             Some(failure) => Err(ClusterError::Storage(failure)),
@@ -424,8 +424,8 @@ impl StoreInner {
             // An abort also ends the change, and restores the old ring.
             self.drive(&topology, RingChange::resume(Arc::clone(&topology), self.now()))?;
             for member in topology.nodes() {
-                if self.topology().label(member.id).is_none() {
-                    self.retire(member.id, &member.label);
+                if self.topology().name(member.id).is_none() {
+                    self.retire(member.id, &member.name);
                 }
             }
         }
@@ -459,17 +459,17 @@ impl StoreInner {
         let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
         match failure {
             Some(failure) => ClusterError::Storage(failure),
-            None => ClusterError::ChangeAborted { label: label_in(topology, silent) },
+            None => ClusterError::ChangeAborted { label: name_in(topology, silent) },
         }
     }
 
     /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the
     /// other WALs still name the server, and it must be there when the store is opened again. A
     /// join that is stuck still needs it too.
-    fn retire_if_known(&self, node: NodeId, label: &str) {
+    fn retire_if_known(&self, node: NodeId, name: &str) {
         let topology = self.topology();
-        if topology.label(node).is_none() && self.is_known_to_others(node, &topology) {
-            self.retire(node, label);
+        if topology.name(node).is_none() && self.is_known_to_others(node, &topology) {
+            self.retire(node, name);
         }
     }
 
@@ -489,24 +489,24 @@ impl StoreInner {
 
     /// Removes a server that has left the topology, and its files. Waits for calls that still use
     /// it, because its directory name may be reused afterwards.
-    pub fn retire(&self, node: NodeId, label: &str) {
+    pub fn retire(&self, node: NodeId, name: &str) {
         let Some(mut replica) = self.driver.withdraw(node) else { return };
         while let Err(in_use) = Arc::try_unwrap(replica) {
             replica = in_use;
             thread::yield_now();
         }
-        self.remove_directory(label);
+        self.remove_directory(name);
     }
 
     /// Removes a server's files, or moves them aside during recovery. If that fails, the next
     /// recovery moves them aside.
-    pub fn remove_directory(&self, label: &str) {
+    pub fn remove_directory(&self, name: &str) {
         if !self.update_manifest() {
             return;
         }
         let _ = match &self.directory {
-            Some(directory) => directory.remove_node(label),
-            None => Wal::remove(&*self.disk, label),
+            Some(directory) => directory.remove_node(name),
+            None => Wal::remove(&*self.disk, name),
         };
     }
 
@@ -520,8 +520,8 @@ impl StoreInner {
     }
 }
 
-fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
-    check_label(label)?;
+fn check_joiner(name: &str, weight: f64) -> Result<(), ClusterError> {
+    check_name(name)?;
     // NaN fails this comparison too.
     if weight > 0.0 {
         return Ok(());
@@ -553,13 +553,13 @@ fn rejected(rejection: Rejection, topology: &Topology) -> ClusterError {
             least: 0,
             most: MAX_NODES,
         },
-        other => outcome::rejected(other, &|node| label_in(topology, node)),
+        other => outcome::rejected(other, &|node| name_in(topology, node)),
     }
 }
 
-fn label_in(topology: &Topology, node: NodeId) -> String {
-    match topology.label(node) {
-        Some(label) => label.to_string(),
+fn name_in(topology: &Topology, node: NodeId) -> String {
+    match topology.name(node) {
+        Some(name) => name.to_string(),
         None => "the new server".to_owned(),
     }
 }

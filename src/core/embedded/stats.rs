@@ -65,7 +65,7 @@ impl KeyValueStore {
     ///
     /// ```
     /// # let store = kvsim_core::KeyValueStore::new();
-    /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
+    /// # for name in ["node1", "node2", "node3", "node4"] { store.add_server(name)?; }
     /// store.set_many((0..100).map(|i| (format!("key{i}"), "x")))?;
     /// let stats = store.stats();
     /// assert_eq!((stats.keys, stats.copies), (100, 300));
@@ -97,7 +97,7 @@ impl KeyValueStore {
             let stats = stats.unwrap_or_default();
             let ServerCounts { values, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
-                label: member.label.to_string(),
+                label: member.name.to_string(),
                 vnodes: member.vnodes,
                 keys: values,
                 primaries,

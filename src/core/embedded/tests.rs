@@ -152,7 +152,7 @@ impl Machine {
             cluster_uid: 1,
             has_zones: false,
         };
-        let (directory, labels) =
+        let (directory, names) =
             Directory::on_disk(Arc::clone(&self.disk) as Arc<dyn Disk>, &manifest)?;
         if directory.is_new {
             directory.finish_creation()?;
@@ -160,7 +160,7 @@ impl Machine {
         let mut inner =
             StoreInner::new(self.settings.clone(), Arc::clone(&directory.disk), Some(directory));
         inner.driver.max_threads = 1;
-        let handle = StoreHandle::without_threads(open::recover(inner, &labels)?);
+        let handle = StoreHandle::without_threads(open::recover(inner, &names)?);
         Ok(Process { store: KeyValueStore { handle: Arc::new(handle) }, equal: None })
     }
 
@@ -252,11 +252,11 @@ impl Process {
             Call::Increment(key, by) => store.increment(key, *by).map(Answer::Number),
             Call::SetTtl(key, ttl) => store.set_ttl(key, ttl.map(duration)).map(Answer::Bool),
 
-            Call::AddServer(label) => store.add_server(label).map(Answer::Bool),
-            Call::TryAddServer(label) => store.try_add_server(label).map(Answer::Bool),
-            Call::AddDoubleServer(label) => store.add_weighted_server(label, 2.0).map(Answer::Bool),
-            Call::RemoveServer(label) => store.remove_server(label).map(Answer::Bool),
-            Call::TryRemoveServer(label) => store.try_remove_server(label).map(Answer::Bool),
+            Call::AddServer(name) => store.add_server(name).map(Answer::Bool),
+            Call::TryAddServer(name) => store.try_add_server(name).map(Answer::Bool),
+            Call::AddDoubleServer(name) => store.add_weighted_server(name, 2.0).map(Answer::Bool),
+            Call::RemoveServer(name) => store.remove_server(name).map(Answer::Bool),
+            Call::TryRemoveServer(name) => store.try_remove_server(name).map(Answer::Bool),
             Call::Clear => store.clear().map(done),
             Call::ClearData => store.clear_data().map(done),
             Call::Sync => store.sync().map(done),
@@ -344,17 +344,17 @@ impl Process {
             "{stats:?}"
         );
         for server in &stats.servers {
-            let label = &server.label;
+            let name = &server.label;
             let held: Vec<String> =
-                store.keys_for_server(label).unwrap().into_iter().map(text).collect();
+                store.keys_for_server(name).unwrap().into_iter().map(text).collect();
             let owned: Vec<String> =
-                replicas.keys().filter(|key| replicas[*key].contains(label)).cloned().collect();
-            assert_eq!(held, owned, "the keys of {label}");
-            let primaries = replicas.values().filter(|servers| servers[0] == *label).count();
+                replicas.keys().filter(|key| replicas[*key].contains(name)).cloned().collect();
+            assert_eq!(held, owned, "the keys of {name}");
+            let primaries = replicas.values().filter(|servers| servers[0] == *name).count();
             assert_eq!(
                 (server.keys, server.primaries),
                 (owned.len() as u64, primaries as u64),
-                "{label}"
+                "{name}"
             );
         }
         assert_eq!(

@@ -212,7 +212,9 @@ pub fn rejected(rejection: Rejection, name_of: &impl Fn(NodeId) -> String) -> Er
             least: 1,
             most: MAX_VNODES.into(),
         },
-        Rejection::UnknownNode { label, members } => Error::UnknownNode { label, known: members },
+        Rejection::UnknownNode { label: name, members } => {
+            Error::UnknownNode { label: name, known: members }
+        }
         Rejection::ChangeInProgress { percent } => {
             Error::ChangeInProgress { percent, awaited: Vec::new() }
         }
@@ -260,15 +262,15 @@ pub fn aborted(
     members: &[Member],
     name_of: &impl Fn(NodeId) -> String,
 ) -> Error {
-    let label = name_of(silent.id);
+    let name = name_of(silent.id);
     if matches!(change, Change::Repair) {
-        return Error::NodeDown { label };
+        return Error::NodeDown { label: name };
     }
     if matches!(change, Change::Clear(_)) {
-        return Error::ClearNeedsNode { label };
+        return Error::ClearNeedsNode { label: name };
     }
     if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
-        return Error::LastCopy { label, keys: silent.keys };
+        return Error::LastCopy { label: name, keys: silent.keys };
     }
 
     // A node that is down too could be removed together with the leavers, if another member
@@ -279,20 +281,23 @@ pub fn aborted(
     {
         let mut leavers = leavers.clone();
         leavers.insert(silent.id);
-        return Error::ReceiverDown { label, leavers: leavers.into_iter().map(name_of).collect() };
+        return Error::ReceiverDown {
+            label: name,
+            leavers: leavers.into_iter().map(name_of).collect(),
+        };
     }
 
     if silent.is_recovering && !silent.awaited.is_empty() {
         Error::ReceiverRecovering {
-            label,
+            label: name,
             awaited: silent.awaited.iter().copied().map(name_of).collect(),
         }
     } else if silent.is_recovering && silent.is_heard {
-        Error::ReceiverNotRestored { label }
+        Error::ReceiverNotRestored { label: name }
     } else if silent.is_overloaded {
-        Error::ChangeOverloaded { label }
+        Error::ChangeOverloaded { label: name }
     } else {
-        Error::ChangeAborted { label }
+        Error::ChangeAborted { label: name }
     }
 }
 

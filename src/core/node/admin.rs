@@ -17,7 +17,7 @@ use crate::protocol::ring_change::Change;
 use crate::ring::topology::{Topology, founding_voters};
 use crate::ring::{Member, Zone, unclamped_vnodes};
 use crate::types::sync::Arc;
-use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_label};
+use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_name};
 
 /// An operator's command, as passed from the prompt or HTTP to the leader.
 // Forwarded to the leader as JSON, except for the commands that need a new process.
@@ -28,7 +28,8 @@ pub enum AdminCommand {
     #[serde(skip)]
     AddNode {
         /// The name of the new node.
-        label: String,
+        #[serde(rename = "label")]
+        name: String,
         /// Scales the node's number of virtual nodes.
         weight: f64,
         /// A [valid](Zone::is_valid) zone, which may be new; `None` for the smallest one.
@@ -40,7 +41,8 @@ pub enum AdminCommand {
     #[serde(rename = "remove")]
     RemoveNodes {
         /// One node, or several that are all down.
-        labels: Vec<String>,
+        #[serde(rename = "labels")]
+        names: Vec<String>,
         /// Allows removing nodes that are down. Their ranges are copied from the surviving
         /// replicas.
         force: bool,
@@ -49,7 +51,8 @@ pub enum AdminCommand {
     #[serde(skip)]
     Restart {
         /// The name of the node.
-        label: String,
+        #[serde(rename = "label")]
+        name: String,
     },
     /// Runs anti-entropy repair on all ranges.
     Repair,
@@ -62,9 +65,9 @@ impl AdminCommand {
     /// Drops the nodes that are no longer in `topology` from a forced removal, because an earlier
     /// change may have removed them in the meantime. Returns true if none remain.
     pub fn drop_removed(&mut self, topology: &Topology) -> bool {
-        let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
-        labels.retain(|label| topology.find(label).is_some());
-        labels.is_empty()
+        let AdminCommand::RemoveNodes { names, force: true } = self else { return false };
+        names.retain(|name| topology.find(name).is_some());
+        names.is_empty()
     }
 }
 
@@ -110,7 +113,7 @@ pub enum Rejection {
     /// The joining node's weight gives an invalid number of virtual nodes: zero, or more than
     /// [`MAX_VNODES`].
     InvalidWeight { vnodes: usize },
-    /// No member is called `label`.
+    /// No member is called `name`.
     UnknownNode { label: String, members: Vec<String> },
     /// This member already has the joining node's name.
     NameTaken(NodeId),
@@ -152,11 +155,11 @@ impl MemberHealth {
 /// given.
 pub fn joiner(
     topology: &Topology,
-    label: &str,
+    name: &str,
     weight: f64,
     zone: Option<&Zone>,
 ) -> Result<Member, Rejection> {
-    let mut member = admission(topology, label, vnodes_of_weight(topology, weight)?)?;
+    let mut member = admission(topology, name, vnodes_of_weight(topology, weight)?)?;
     if let Some(zone) = zone {
         assert!(zone.is_valid(), "a topology with zone '{zone}' could not be decoded");
         member.zone = zone.clone();
@@ -174,29 +177,25 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
     }
 }
 
-/// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes`
+/// Returns the member that a node called `name` becomes if it joins `topology` with `vnodes`
 /// tokens. It joins the smallest zone.
 ///
 /// # Errors
 /// [`Rejection::NameTaken`], [`Rejection::InvalidName`] or [`Rejection::RingFull`].
-pub(crate) fn admission(
-    topology: &Topology,
-    label: &str,
-    vnodes: u16,
-) -> Result<Member, Rejection> {
+pub(crate) fn admission(topology: &Topology, name: &str, vnodes: u16) -> Result<Member, Rejection> {
     let record = topology.record();
-    // Labels are directory names, and some file systems ignore case.
+    // Names are directory names, and some file systems ignore case.
     if let Some(member) =
-        record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label))
+        record.members.iter().find(|member| member.name.eq_ignore_ascii_case(name))
     {
         return Err(Rejection::NameTaken(member.id));
     }
-    check_new_label(label).map_err(Rejection::InvalidName)?;
+    check_new_name(name).map_err(Rejection::InvalidName)?;
     if record.members.len() >= MAX_NODES {
         return Err(Rejection::RingFull);
     }
     let zone = topology.ring().smallest_zone();
-    Ok(Member { id: record.next_node, label: Arc::from(label), vnodes, zone })
+    Ok(Member { id: record.next_node, name: Arc::from(name), vnodes, zone })
 }
 
 /// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced`
@@ -322,11 +321,11 @@ impl ClusterView<'_> {
 
         let committed = election.committed();
         let change = match command {
-            AdminCommand::AddNode { label, weight, zone, .. } => {
-                Change::Add(joiner(committed, label, *weight, zone.as_ref())?)
+            AdminCommand::AddNode { name, weight, zone, .. } => {
+                Change::Add(joiner(committed, name, *weight, zone.as_ref())?)
             }
-            AdminCommand::RemoveNodes { labels, force } => {
-                let leavers = self.members_named(labels)?;
+            AdminCommand::RemoveNodes { names, force } => {
+                let leavers = self.members_named(names)?;
                 self.removal(now, &local.replica, &leavers, *force)?
             }
             AdminCommand::Repair => Change::Repair,
@@ -372,8 +371,8 @@ impl ClusterView<'_> {
         }
 
         match command {
-            AdminCommand::RemoveNodes { labels, force: true } => {
-                let leavers = self.members_named(labels)?;
+            AdminCommand::RemoveNodes { names, force: true } => {
+                let leavers = self.members_named(names)?;
                 self.appointment(now, replica, &leavers).map(Decision::Appoint)
             }
             // An election is under way, or this node has just started and has not heard from the
@@ -447,21 +446,21 @@ impl ClusterView<'_> {
         removal(committed, leavers, forced, &health, keys)
     }
 
-    /// Looks up members or joining nodes by name. Fails if a name is unknown or `labels` is empty.
-    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
+    /// Looks up members or joining nodes by name. Fails if a name is unknown or `names` is empty.
+    fn members_named(&self, names: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
         let members = self.agent.election().committed().nodes();
-        let unknown = |label: &str| Rejection::UnknownNode {
-            label: label.to_owned(),
-            members: members.iter().map(|member| member.label.to_string()).collect(),
+        let unknown = |name: &str| Rejection::UnknownNode {
+            label: name.to_owned(),
+            members: members.iter().map(|member| member.name.to_string()).collect(),
         };
-        if labels.is_empty() {
+        if names.is_empty() {
             return Err(unknown(""));
         }
 
         let mut nodes = BTreeSet::new();
-        for label in labels {
-            let Some(member) = members.iter().find(|member| *member.label == **label) else {
-                return Err(unknown(label));
+        for name in names {
+            let Some(member) = members.iter().find(|member| *member.name == **name) else {
+                return Err(unknown(name));
             };
             nodes.insert(member.id);
         }

@@ -13,7 +13,7 @@ use crate::types::sync::Arc;
 
 /// Makes the node the sole member and voter, if the WAL lost that fact or was about to record it.
 /// Durable on return.
-pub(super) fn reclaim_ring(replica: &Replica, label: &Arc<str>) -> Result<(), StorageError> {
+pub(super) fn reclaim_ring(replica: &Replica, name: &Arc<str>) -> Result<(), StorageError> {
     let id = replica.id();
     let next = replica.topology().next_record();
 
@@ -23,7 +23,7 @@ pub(super) fn reclaim_ring(replica: &Replica, label: &Arc<str>) -> Result<(), St
         [only] if only.id == id && next.voters != [id] => (vec![only.clone()], next.next_node),
         // The WAL has lost every topology that includes this node.
         _ if id >= next.next_node && replica.store().is_ballot_lost() => {
-            (vec![Member::new(id, Arc::clone(label), next.vnodes)], NodeId(id.0 + 1))
+            (vec![Member::new(id, Arc::clone(name), next.vnodes)], NodeId(id.0 + 1))
         }
         _ => return Ok(()),
     };

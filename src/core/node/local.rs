@@ -106,7 +106,7 @@ impl Local {
             Some(claim) => claim.synced = synced,
             // Until a ring includes this node, its id may be reassigned to a node with a different
             // WAL.
-            None if adopted.label(self.replica.id()).is_none() => {}
+            None if adopted.name(self.replica.id()).is_none() => {}
             None => self.claim = Some(WalClaim { first: synced, synced }),
         }
     }

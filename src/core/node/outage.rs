@@ -99,8 +99,8 @@ impl RestoreWait {
         let voters = missing_voters(&record.voters, can_vote);
         awaited.extend(voters.into_iter().filter(|voter| !is_up(*voter)));
 
-        let labels = awaited.iter().filter_map(|node| topology.label(*node));
-        let nodes = labels.map(|label| label.to_string()).collect();
+        let names = awaited.iter().filter_map(|node| topology.name(*node));
+        let nodes = names.map(|name| name.to_string()).collect();
 
         // A removal cannot begin during another change, and has to leave a voter.
         let can_remove =
@@ -142,6 +142,6 @@ fn is_removed(replica: &Replica, agent: &Agent) -> bool {
     // A ring that has not assigned this id yet predates the node's join, so it does not imply a
     // removal.
     let has_left_ring =
-        replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
+        replica.id() < topology.record().next_node && topology.name(replica.id()).is_none();
     has_left_ring || agent.membership().is_removed(replica.id())
 }

@@ -92,7 +92,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens the WAL in the directory `label`. Adopts its latest topology, or `topology` if that is
+    /// Opens the WAL in the directory `name`. Adopts its latest topology, or `topology` if that is
     /// newer. Replicas that share `cache` share one copy of each topology.
     ///
     /// # Errors
@@ -100,13 +100,13 @@ impl Replica {
     pub fn open(
         disk: Arc<dyn Disk>,
         id: NodeId,
-        label: &str,
+        name: &str,
         uid: u64,
         options: StoreOptions,
         topology: Arc<Topology>,
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
-        let opened = Store::open(disk, WalIdentity { directory: label.to_owned(), uid }, options)?;
+        let opened = Store::open(disk, WalIdentity { directory: name.to_owned(), uid }, options)?;
         Replica::start(id, opened, topology, cache)
     }
 
@@ -302,7 +302,7 @@ impl Replica {
         // cannot abort.
         let is_past_abort = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
         topology.record().members.iter().any(|member| member.id == me)
-            || (is_past_abort && topology.label(me).is_some())
+            || (is_past_abort && topology.name(me).is_some())
     }
 
     /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it

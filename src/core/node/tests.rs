@@ -126,7 +126,7 @@ impl Net {
         NodeConfig {
             disk,
             id: NodeId(id),
-            label: format!("node{id}").into(),
+            name: format!("node{id}").into(),
             uid: 1,
             store: StoreOptions { wal, cache: CacheLimit::Entries(10), shards: 4 },
             opened: None,

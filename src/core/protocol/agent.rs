@@ -187,7 +187,7 @@ impl Agent {
     #[expect(clippy::too_many_arguments, reason = "what a node starts with")]
     pub fn new(
         me: NodeId,
-        label: Arc<str>,
+        name: Arc<str>,
         durable: DurableState,
         adopted: Arc<Topology>,
         contact: Option<NodeId>,
@@ -195,10 +195,10 @@ impl Agent {
         now: Time,
         rng: RandomBits,
     ) -> Agent {
-        let members = adopted.nodes().into_iter().map(|member| (member.id, Some(member.label)));
+        let members = adopted.nodes().into_iter().map(|member| (member.id, Some(member.name)));
         let peers = members.chain(contact.map(|node| (node, None)));
         let mut membership =
-            Membership::new(me, label, durable.incarnation, peers, options.membership, now);
+            Membership::new(me, name, durable.incarnation, peers, options.membership, now);
         membership.set_epoch(adopted.epoch());
         Agent {
             me,
@@ -357,7 +357,7 @@ impl Agent {
         self.adopted = Arc::clone(topology);
         self.membership.set_epoch(topology.epoch());
         for member in topology.nodes() {
-            self.membership.meet(member.id, Some(member.label), now);
+            self.membership.meet(member.id, Some(member.name), now);
         }
         for member in self.view(now) {
             if topology.has_removed(member.node) {

@@ -71,7 +71,7 @@ const URGENT_ROUNDS: u8 = 3;
 #[derive(Clone, Debug)]
 pub struct Membership {
     me: NodeId,
-    label: Arc<str>,
+    name: Arc<str>,
     options: MembershipOptions,
     /// This node's record. Its incarnation is the durable one; while that is 0, the node sends
     /// nothing.
@@ -141,7 +141,7 @@ pub enum MembershipEvent {
 pub struct MemberView {
     pub node: NodeId,
     /// The member's name, once it is known.
-    pub label: Option<Arc<str>>,
+    pub name: Option<Arc<str>>,
     pub state: MemberState,
     /// See [`Arrivals::phi`](super::detector::Arrivals::phi). It is 0 for the node itself.
     pub phi: f64,
@@ -165,12 +165,12 @@ impl Membership {
     /// Starts the gossip of `me`.
     ///
     /// `incarnation` is the one in its WAL, or 0 at the first start. The node takes the next one,
-    /// and is silent until that is durable. `known` are the initial members, with their labels if
+    /// and is silent until that is durable. `known` are the initial members, with their names if
     /// known; they count as up until they prove silent. Only the first node of a cluster may start
     /// without any.
     pub fn new(
         me: NodeId,
-        label: Arc<str>,
+        name: Arc<str>,
         incarnation: u64,
         known: impl IntoIterator<Item = (NodeId, Option<Arc<str>>)>,
         options: MembershipOptions,
@@ -178,7 +178,7 @@ impl Membership {
     ) -> Membership {
         let mut membership = Membership {
             me,
-            label,
+            name,
             options,
             own_record: MemberRecord::default(),
             wanted_incarnation: incarnation.saturating_add(1),
@@ -196,18 +196,18 @@ impl Membership {
             incoming: Vec::new(),
             outgoing: Vec::new(),
         };
-        for (node, label) in known {
-            membership.meet(node, label, now);
+        for (node, name) in known {
+            membership.meet(node, name, now);
         }
         membership
     }
 
     /// Adds a member that is not known from gossip: the contact for joining, or a member of the
     /// topology.
-    pub(crate) fn meet(&mut self, node: NodeId, label: Option<Arc<str>>, now: Time) {
+    pub(crate) fn meet(&mut self, node: NodeId, name: Option<Arc<str>>, now: Time) {
         let Some(member) = self.member_or_insert(node, now) else { return };
-        if label.is_some() {
-            member.label = label;
+        if name.is_some() {
+            member.name = name;
         }
     }
 
@@ -317,11 +317,11 @@ impl Membership {
             self.visible_members(now).map(|member| member.view(now, &self.options)).collect();
         if !self.own_record.removed {
             let MemberRecord { state, incarnation, epoch, .. } = self.own_record;
-            let label = Some(Arc::clone(&self.label));
+            let name = Some(Arc::clone(&self.name));
             let index = view.partition_point(|member| member.node < self.me);
             view.insert(
                 index,
-                MemberView { node: self.me, label, state, phi: 0.0, incarnation, epoch },
+                MemberView { node: self.me, name, state, phi: 0.0, incarnation, epoch },
             );
         }
         view

@@ -23,7 +23,7 @@
 //!
 //! # Caveats
 //! - A checksum is not a signature. Peers are trusted, except for input that would break the
-//!   reader: keys, labels, topologies and lists of ranges must be within their limits and in order.
+//!   reader: keys, names, topologies and lists of ranges must be within their limits and in order.
 //! - A corrupt length can make a frame look [`FrameError::Incomplete`], so a reader that waits
 //!   needs a deadline.
 //! - A decoded message takes less than a hundred times the memory of its frame. Decoding a topology

@@ -20,24 +20,24 @@ pub struct NaiveRing {
 }
 
 impl NaiveRing {
-    /// Places the members' tokens. Their labels must differ, as those of a topology do.
+    /// Places the members' tokens. Their names must differ, as those of a topology do.
     pub fn new(members: &[Member], replicas: u8) -> NaiveRing {
         let mut claims = Vec::new();
         for member in members {
             for vnode in 0..member.vnodes {
-                let bytes = [member.label.as_bytes(), &[0], &vnode.to_le_bytes()].concat();
+                let bytes = [member.name.as_bytes(), &[0], &vnode.to_le_bytes()].concat();
                 claims.push((xxh3_64(&bytes), member));
             }
         }
         NaiveRing::place(&claims, replicas)
     }
 
-    /// Places the given tokens. If two members claim the same token, the smaller label gets it.
+    /// Places the given tokens. If two members claim the same token, the smaller name gets it.
     pub(super) fn place(claims: &[(u64, &Member)], replicas: u8) -> NaiveRing {
         let mut holders: BTreeMap<u64, &Member> = BTreeMap::new();
         for (token, claimant) in claims {
             let holder = holders.entry(*token).or_insert(claimant);
-            if claimant.label < holder.label {
+            if claimant.name < holder.name {
                 *holder = claimant;
             }
         }

@@ -17,8 +17,8 @@ fn config(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, failure_persistence: Some(regressions), ..ProptestConfig::default() }
 }
 
-fn member(id: u32, label: &str, vnodes: u16) -> Member {
-    Member::new(NodeId(id), label, vnodes)
+fn member(id: u32, name: &str, vnodes: u16) -> Member {
+    Member::new(NodeId(id), name, vnodes)
 }
 
 /// `nodes` members of `vnodes` tokens each, called `<name>0`, `<name>1` and so on.
@@ -32,14 +32,14 @@ fn replicas(nodes: &[u32]) -> Replicas {
 
 /// Up to eight members with random weights and ids in any order, as after joins and departures.
 fn members() -> impl Strategy<Value = Vec<Member>> {
-    let labels: Vec<&str> = vec!["a", "b", "c", "d", "e", "A", "node-1", "node-10"];
-    let drawn = subsequence(labels, 0..=8).prop_shuffle();
-    (drawn, prop::collection::vec(1_u16..=24, 8)).prop_map(|(labels, vnodes)| {
-        labels
+    let names: Vec<&str> = vec!["a", "b", "c", "d", "e", "A", "node-1", "node-10"];
+    let drawn = subsequence(names, 0..=8).prop_shuffle();
+    (drawn, prop::collection::vec(1_u16..=24, 8)).prop_map(|(names, vnodes)| {
+        names
             .iter()
             .zip(vnodes)
             .zip(0..)
-            .map(|((label, vnodes), id)| member(id, label, vnodes))
+            .map(|((name, vnodes), id)| member(id, name, vnodes))
             .collect()
     })
 }
@@ -84,7 +84,7 @@ fn adding_vnodes_keeps_existing_tokens() {
 }
 
 #[test]
-fn members_with_one_label_all_get_keys() {
+fn members_with_one_name_all_get_keys() {
     let mut members = [
         member(1, "cache", 8),
         member(2, "cache", 8),
@@ -100,7 +100,7 @@ fn members_with_one_label_all_get_keys() {
 }
 
 #[test]
-fn smaller_label_wins_token_collision() {
+fn smaller_name_wins_token_collision() {
     let (early, late) = (member(1, "b", 1), member(2, "a", 1));
     let claims = [(Token(7), &early), (Token(7), &late), (Token(9), &early)];
     for order in [[0, 1, 2], [1, 0, 2], [2, 1, 0]] {
@@ -121,25 +121,25 @@ proptest! {
             .prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
         replicas in 1_u8..=7,
     ) {
-        // The same labels and weights, numbered anew in another order.
+        // The same names and weights, numbered anew in another order.
         let renumbered: Vec<_> = rejoined
             .iter()
             .zip(100..)
-            .map(|(old, id)| member(id, &old.label, old.vnodes))
+            .map(|(old, id)| member(id, &old.name, old.vnodes))
             .collect();
-        let label_of = |node: NodeId, of: &[Member]| {
-            of.iter().find(|member| member.id == node).expect("a member").label.clone()
+        let name_of = |node: NodeId, of: &[Member]| {
+            of.iter().find(|member| member.id == node).expect("a member").name.clone()
         };
         let one = Ring::from_members(&joined, replicas);
         let two = Ring::from_members(&renumbered, replicas);
         let named = |ring: &Ring, of: &[Member]| -> Vec<_> {
-            ring.tokens().map(|(token, node)| (token, label_of(node, of))).collect()
+            ring.tokens().map(|(token, node)| (token, name_of(node, of))).collect()
         };
         prop_assert_eq!(named(&one, &joined), named(&two, &renumbered));
         prop_assert_eq!(Ring::from_members(&rejoined, replicas).fingerprint(), one.fingerprint());
         for token in borders(&[&one]) {
             let names = |ring: &Ring, of: &[Member]| -> Vec<_> {
-                ring.owners(token).as_slice().iter().map(|node| label_of(*node, of)).collect()
+                ring.owners(token).as_slice().iter().map(|node| name_of(*node, of)).collect()
             };
             prop_assert_eq!(names(&one, &joined), names(&two, &renumbered));
         }
@@ -525,7 +525,7 @@ fn skewed_weights_match_naive_ring() {
 
 /// Up to eight nodes with random weights, in any order.
 fn weights() -> impl Strategy<Value = Vec<(Arc<str>, f64)>> {
-    let weight = |member: Member| (member.label, f64::from(member.vnodes) / 8.0);
+    let weight = |member: Member| (member.name, f64::from(member.vnodes) / 8.0);
     members().prop_map(move |members| members.into_iter().map(weight).collect())
 }
 

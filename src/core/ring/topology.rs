@@ -48,7 +48,7 @@ pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
     Epoch, Level, MAX_NODES, MAX_REPLICAS, MAX_VNODES, NodeId, Replicas, Token, TokenRange,
-    Version, check_label, named_enum,
+    Version, check_name, named_enum,
 };
 
 named_enum! {
@@ -160,7 +160,7 @@ pub struct TopologyRecord {
 /// use kvsim_core::types::{Epoch, Key, NodeId};
 /// use kvsim_core::Level;
 ///
-/// let member = |id, label: &str| Member::new(NodeId(id), label, 128);
+/// let member = |id, name: &str| Member::new(NodeId(id), name, 128);
 /// let mut record = Topology::empty(3, 128).record().clone();
 /// record.epoch = Epoch(1);
 /// record.next_node = NodeId(3);
@@ -327,15 +327,15 @@ impl Topology {
         nodes
     }
 
-    /// Returns the member called `label` in either ring. Case is ignored, because labels are
+    /// Returns the member called `name` in either ring. Case is ignored, because names are
     /// directory names.
-    pub fn find(&self, label: &str) -> Option<&Member> {
-        self.record.all_members().find(|member| member.label.eq_ignore_ascii_case(label))
+    pub fn find(&self, name: &str) -> Option<&Member> {
+        self.record.all_members().find(|member| member.name.eq_ignore_ascii_case(name))
     }
 
-    /// Returns the label of `node`, if it is in either ring.
-    pub fn label(&self, node: NodeId) -> Option<&Arc<str>> {
-        self.record.all_members().find(|member| member.id == node).map(|member| &member.label)
+    /// Returns the name of `node`, if it is in either ring.
+    pub fn name(&self, node: NodeId) -> Option<&Arc<str>> {
+        self.record.all_members().find(|member| member.id == node).map(|member| &member.name)
     }
 
     /// Returns true if `node` was once a member or joining, and no longer is. Removal is permanent.
@@ -350,7 +350,7 @@ impl Topology {
         }
 
         let is_member = members.binary_search_by_key(&node, |member| member.id).is_ok();
-        !is_member && node < self.record.next_node && self.label(node).is_none()
+        !is_member && node < self.record.next_node && self.name(node).is_none()
     }
 
     /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in
@@ -554,7 +554,7 @@ impl TopologyRecord {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
-    /// Returns true if all limits hold, all lists are sorted, and each id has one label and one
+    /// Returns true if all limits hold, all lists are sorted, and each id has one name and one
     /// zone across both rings.
     fn is_valid(&self) -> bool {
         let has_valid_settings = (1..=MAX_REPLICAS).contains(&usize::from(self.replicas))
@@ -576,21 +576,21 @@ impl TopologyRecord {
         self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(|node| self.drops(*node))
     }
 
-    /// Returns true if all ids, labels and zones are valid, and both rings agree on them.
+    /// Returns true if all ids, names and zones are valid, and both rings agree on them.
     fn has_valid_identities(&self) -> bool {
         let identities: BTreeSet<_> =
-            self.all_members().map(|member| (member.id, &member.label, &member.zone)).collect();
-        for (id, label, zone) in &identities {
-            if *id >= self.next_node || check_label(label).is_err() || !zone.is_valid() {
+            self.all_members().map(|member| (member.id, &member.name, &member.zone)).collect();
+        for (id, name, zone) in &identities {
+            if *id >= self.next_node || check_name(name).is_err() || !zone.is_valid() {
                 return false;
             }
         }
 
         // A node that is in both rings counts once in `identities`, so any repeat is a conflict.
         let ids: BTreeSet<_> = identities.iter().map(|(id, ..)| id).collect();
-        let labels: BTreeSet<_> =
-            identities.iter().map(|(_, label, _)| label.to_ascii_lowercase()).collect();
-        ids.len() == identities.len() && labels.len() == identities.len()
+        let names: BTreeSet<_> =
+            identities.iter().map(|(_, name, _)| name.to_ascii_lowercase()).collect();
+        ids.len() == identities.len() && names.len() == identities.len()
     }
 
     /// Returns true if `node` is in the current ring, but not in the next.

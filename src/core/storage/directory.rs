@@ -11,8 +11,8 @@
 //! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each WAL ends |
 //! | `_SETTINGS`, `_SETTINGS.tmp` | for simulated nodes: the settings that `config` has stored |
 //! | `_UNDO/`, `_UNDO.*` | the old files in a [`rewrite`]: `back`, `goto`, `redo` or `reset` |
-//! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
-//! | `<label>/` | the WAL of that node |
+//! | `_ASIDE.<name>.<number>/` | a node's directory that a recovery or a join has moved aside |
+//! | `<name>/` | the WAL of that node |
 //!
 //! A directory with any other file is rejected, because it may belong to another program. OS files
 //! such as `.DS_Store` are ignored.
@@ -68,7 +68,7 @@ use super::record::{HEADER_BYTES, HeaderError, SegmentHeader};
 use super::wal::files::WalFiles;
 use super::{StorageError, lock};
 use crate::types::sync::{Arc, Mutex};
-use crate::types::{NodeId, check_label, named_enum};
+use crate::types::{NodeId, check_name, named_enum};
 
 named_enum! {
     /// The source of a session's time. Versions from different kinds are not comparable, so a
@@ -103,7 +103,7 @@ named_enum! {
     pub enum Note {
         /// The addresses of the other nodes.
         Peers = "PEERS",
-        /// The number of power losses of each simulated node. No label can begin with `_`.
+        /// The number of power losses of each simulated node. No name can begin with `_`.
         Boots = "_BOOTS",
         /// How far each node's WAL was fsynced. A shorter WAL was restored from a backup.
         Marks = "_MARKS",
@@ -188,7 +188,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Opens the data directory at `path`. Returns it with the sorted labels of its nodes.
+    /// Opens the data directory at `path`. Returns it with the sorted names of its nodes.
     ///
     /// If it is missing, empty or incomplete, it is created with `settings`.
     ///
@@ -217,7 +217,7 @@ impl Directory {
         settings: &Manifest,
     ) -> Result<(Directory, Vec<String>), StorageError> {
         let LockedDir { disk, path, lock } = locked_dir;
-        let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
+        let DirListing { has_format, has_temporary, mut names } = DirListing::read(&*disk, &path)?;
         let (format, has_nodes) =
             if has_format { read_format(&*disk, FORMAT)? } else { (*settings, false) };
         let directory = Directory {
@@ -233,8 +233,8 @@ impl Directory {
         if !has_format {
             // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would
             // look foreign.
-            for label in labels.drain(..) {
-                directory.remove_node(&label)?;
+            for name in names.drain(..) {
+                directory.remove_node(&name)?;
             }
         }
 
@@ -263,7 +263,7 @@ impl Directory {
                 is_simulated,
             });
         }
-        Ok((directory, labels))
+        Ok((directory, names))
     }
 
     /// Makes a new directory permanent: from now on a restart recovers its nodes.
@@ -414,9 +414,9 @@ impl Directory {
 
 /// Returns the number that identifies a node in every segment of its WAL.
 ///
-/// It detects files from another node, or from a node with the same label in another cluster.
-pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
-    xxh3_64_with_seed(&[label.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
+/// It detects files from another node, or from a node with the same name in another cluster.
+pub fn node_uid(cluster_uid: u64, name: &str, node: NodeId) -> u64 {
+    xxh3_64_with_seed(&[name.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
 }
 
 impl Manifest {
@@ -455,7 +455,7 @@ impl Manifest {
 struct DirListing {
     has_format: bool,
     has_temporary: bool,
-    labels: Vec<String>,
+    names: Vec<String>,
 }
 
 impl DirListing {
@@ -478,10 +478,10 @@ impl DirListing {
                 listing.has_format = true;
             } else if entry == FORMAT_TMP {
                 listing.has_temporary = true;
-            } else if let Some(label) = entry.strip_suffix('/')
-                && check_label(label).is_ok()
+            } else if let Some(name) = entry.strip_suffix('/')
+                && check_name(name).is_ok()
             {
-                listing.labels.push(label.to_owned());
+                listing.names.push(name.to_owned());
             } else if entry == DEFERRED {
                 return Err(StorageError::DeferredSync { file: display_path(&path.join(entry)) });
             } else {
@@ -495,7 +495,7 @@ impl DirListing {
 
     /// Fails with E103 if there are nodes without FORMAT, unless their creation was interrupted.
     fn check_format(&self, disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-        if self.has_format || self.labels.is_empty() {
+        if self.has_format || self.names.is_empty() {
             return Ok(());
         }
 
@@ -509,12 +509,12 @@ impl DirListing {
 
         // The directory is rejected either way. A segment shows that it is a data directory that
         // has lost its FORMAT.
-        for label in &self.labels {
-            if !WalFiles::list(disk, label)?.segments.is_empty() {
+        for name in &self.names {
+            if !WalFiles::list(disk, name)?.segments.is_empty() {
                 return Err(StorageError::NoFormat { directory: display_path(path) });
             }
         }
-        Err(StorageError::Foreign { file: display_path(&path.join(&self.labels[0])) })
+        Err(StorageError::Foreign { file: display_path(&path.join(&self.names[0])) })
     }
 }
 
@@ -565,7 +565,7 @@ fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError>
     let mut dirs = Vec::new();
     for name in &names {
         if let Some(dir) = name.strip_suffix('/')
-            && (dir == rewrite::OLD || check_label(dir).is_ok())
+            && (dir == rewrite::OLD || check_name(dir).is_ok())
         {
             dirs.push(dir.to_owned());
         }

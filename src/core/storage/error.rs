@@ -134,8 +134,8 @@ impl StorageError {
     }
 
     /// Creates the error for a member whose whole WAL is gone.
-    pub(crate) fn missing_wal(label: &str) -> Self {
-        Self::MissingSegment { directory: label.to_owned(), after: 0 }
+    pub(crate) fn missing_wal(name: &str) -> Self {
+        Self::MissingSegment { directory: name.to_owned(), after: 0 }
     }
 
     /// Converts a failed read. It must not be treated as the end of the WAL, because the data may

@@ -686,13 +686,13 @@ pub struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// Returns a notice for the user if the WAL of node `label` was rolled back.
-    pub fn rollback_note(&self, label: &str) -> Option<String> {
+    /// Returns a notice for the user if the WAL of node `name` was rolled back.
+    pub fn rollback_note(&self, name: &str) -> Option<String> {
         if !self.is_rolled_back {
             return None;
         }
         Some(format!(
-            "the log of {label} was rolled back, perhaps to a backup; the node recovers the rest \
+            "the log of {name} was rolled back, perhaps to a backup; the node recovers the rest \
              from other replicas, if there are any"
         ))
     }

@@ -503,7 +503,7 @@ impl Default for WalOptions {
 /// The node that a WAL belongs to.
 #[derive(Clone, Debug)]
 pub struct WalIdentity {
-    /// The node's directory, relative to the data directory. It is named after the node's label.
+    /// The node's directory, relative to the data directory. It has the name of the node.
     pub directory: String,
     /// The node's unique id, which is stored in every segment header and seeds every checksum.
     pub uid: u64,

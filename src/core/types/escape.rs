@@ -149,7 +149,7 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The maximum number of input characters that a message quotes. Every node label fits.
+/// The maximum number of input characters that a message quotes. Every node name fits.
 const MAX_SHOWN: usize = 64;
 
 /// Returns the unescaped text up to the closing `quote`, and the bytes after it, or `None` if it is

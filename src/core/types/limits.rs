@@ -67,12 +67,12 @@ impl LimitError {
                 error(format!("the transaction is too large ({size} {unit}, the limit is {max})"))
                     .unchanged()
             }
-            Self::Label { label } => error(format!(
-                "'{label}' is not a valid name: it must have 1 to 63 characters from A-Z a-z 0-9 . \
+            Self::Label { label: name } => error(format!(
+                "'{name}' is not a valid name: it must have 1 to 63 characters from A-Z a-z 0-9 . \
                  _ -, start with a letter or digit, and not be LOCK, FORMAT or PEERS"
             )),
-            Self::UnportableLabel { label } => error(format!(
-                "'{label}' is not a valid directory name on Windows, which forbids a final dot and \
+            Self::UnportableLabel { label: name } => error(format!(
+                "'{name}' is not a valid directory name on Windows, which forbids a final dot and \
                  device names such as AUX, NUL and COM1"
             )),
         }
@@ -84,33 +84,33 @@ impl LimitError {
 /// # Errors
 /// E132 unless it matches `[A-Za-z0-9][A-Za-z0-9._-]{0,62}` and differs from the data directory's
 /// own file names.
-pub fn check_label(label: &str) -> Result<(), LimitError> {
+pub fn check_name(name: &str) -> Result<(), LimitError> {
     const RESERVED: [&str; 5] = ["LOCK", "FORMAT", "FORMAT.tmp", "PEERS", "PEERS.tmp"];
-    let is_valid = label.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && label.len() <= 63
-        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-        && !RESERVED.iter().any(|file_name| label.eq_ignore_ascii_case(file_name));
-    if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
+    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= 63
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        && !RESERVED.iter().any(|file_name| name.eq_ignore_ascii_case(file_name));
+    if is_valid { Ok(()) } else { Err(LimitError::Label { label: name.to_owned() }) }
 }
 
 /// Checks a new node's name. The rule is the same on all systems, so that scripts and data
 /// directories are portable.
 ///
-/// Existing nodes need only pass [`check_label`]: their directories must remain usable.
+/// Existing nodes need only pass [`check_name`]: their directories must remain usable.
 ///
 /// # Errors
-/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is a Windows
+/// E132 as for [`check_name`], and if the name ends in a dot, which Windows drops, or is a Windows
 /// device name.
-pub fn check_new_label(label: &str) -> Result<(), LimitError> {
-    check_label(label)?;
+pub fn check_new_name(name: &str) -> Result<(), LimitError> {
+    check_name(name)?;
     // An extension makes no difference: `aux.1` is the device too.
-    let stem = label.split('.').next().unwrap_or(label).to_ascii_uppercase();
+    let stem = name.split('.').next().unwrap_or(name).to_ascii_uppercase();
     let is_device = match stem.as_bytes() {
         [port @ .., b'1'..=b'9'] => matches!(port, b"COM" | b"LPT"),
         other => matches!(other, b"AUX" | b"CON" | b"NUL" | b"PRN"),
     };
-    if is_device || label.ends_with('.') {
-        return Err(LimitError::UnportableLabel { label: label.to_owned() });
+    if is_device || name.ends_with('.') {
+        return Err(LimitError::UnportableLabel { label: name.to_owned() });
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ pub struct Violation {
     /// The virtual time at which it happened, if that is known.
     pub at: Option<Time>,
     /// The name of each of the `nodes`.
-    labels: Vec<String>,
+    names: Vec<String>,
     /// The name of a check, if this entry summarizes violations that were omitted from its report.
     rest_of: Option<&'static str>,
 }
@@ -42,7 +42,7 @@ impl Violation {
             nodes: Vec::new(),
             what: what.into(),
             at: None,
-            labels: Vec::new(),
+            names: Vec::new(),
             rest_of: None,
         }
     }
@@ -55,14 +55,14 @@ impl Violation {
     }
 
     /// Sets the nodes. They are displayed as numbers until they
-    /// [have labels](Violation::with_labels).
+    /// [have names](Violation::with_labels).
     pub fn by(self, nodes: &[NodeId]) -> Violation {
         Violation { nodes: nodes.to_vec(), ..self }.with_labels(|node| node.0.to_string())
     }
 
-    /// Gives each node its `label`. Most checkers know only the ids.
-    pub fn with_labels(self, label: impl Fn(NodeId) -> String) -> Violation {
-        Violation { labels: self.nodes.iter().copied().map(label).collect(), ..self }
+    /// Gives each node its name. Most checkers know only the ids.
+    pub fn with_labels(self, name_of: impl Fn(NodeId) -> String) -> Violation {
+        Violation { names: self.nodes.iter().copied().map(name_of).collect(), ..self }
     }
 
     /// Sets the time at which it happened.
@@ -79,8 +79,8 @@ impl Violation {
 impl Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.rest_of.unwrap_or(self.invariant.name()))?;
-        if !self.labels.is_empty() {
-            write!(f, "{}: ", self.labels.join(", "))?;
+        if !self.names.is_empty() {
+            write!(f, "{}: ", self.names.join(", "))?;
         }
         f.write_str(&self.what)
     }
@@ -222,10 +222,10 @@ mod tests {
 
         let by_two = plain().by(&[NodeId(3), NodeId(1)]);
         assert_eq!(by_two.to_string(), "KV-2 3, 1: a write: found 1, expected 2");
-        let labelled = by_two.with_labels(|node| format!("node{}", node.0));
-        assert_eq!(labelled.to_string(), "KV-2 node3, node1: a write: found 1, expected 2");
+        let named = by_two.with_labels(|node| format!("node{}", node.0));
+        assert_eq!(named.to_string(), "KV-2 node3, node1: a write: found 1, expected 2");
         assert_eq!(
-            labelled.with_others("KV-1, KV-2", 4).to_string(),
+            named.with_others("KV-1, KV-2", 4).to_string(),
             "KV-1, KV-2 and 5 more like this"
         );
     }

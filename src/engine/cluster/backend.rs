@@ -86,16 +86,16 @@ impl Administration for EngineCluster {
         self.check_not_guest()?;
         let is_local = self.local.is_some();
         match command {
-            AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None } if is_local => {
-                self.add_node(&label)
+            AdminCommand::AddNode { name, weight: 1.0, zone: None, via: None } if is_local => {
+                self.add_node(&name)
             }
-            AdminCommand::RemoveNodes { labels, force } if is_local && labels.len() == 1 => {
-                self.remove_node(&labels[0], force)
+            AdminCommand::RemoveNodes { names, force } if is_local && names.len() == 1 => {
+                self.remove_node(&names[0], force)
             }
-            AdminCommand::Restart { label } if is_local => {
-                Ok(AdminResult::ServerStarted { answers: self.restart(&label)?, node: label })
+            AdminCommand::Restart { name } if is_local => {
+                Ok(AdminResult::ServerStarted { answers: self.restart(&name)?, node: name })
             }
-            AdminCommand::RemoveNodes { labels, force } => self.remove_own_nodes(labels, force),
+            AdminCommand::RemoveNodes { names, force } => self.remove_own_nodes(names, force),
             AdminCommand::Repair => self.own_cluster("repair")?.repair(),
             AdminCommand::ClearData => {
                 let cleared = match self.client.own_nodes() {

@@ -45,10 +45,8 @@ impl EngineCluster {
         let Some(client) = self.client.own_nodes() else { return };
         client.refresh();
         if is_operator {
-            let members = client
-                .members()
-                .into_iter()
-                .map(|node| Endpoint::named(&node.label, &node.address));
+            let members =
+                client.members().into_iter().map(|node| Endpoint::named(&node.name, &node.address));
             *locked(&self.access.endpoints) = members.collect();
         }
     }
@@ -93,42 +91,42 @@ impl EngineCluster {
         is_down: bool,
     ) -> Result<AdminResult, Error> {
         let clock = MonotonicClock::start();
-        let labels = vec![name.to_owned()];
+        let names = vec![name.to_owned()];
         let client = self.own_cluster("removenode")?;
         client.refresh_now();
         // A failed join or an interrupted removal leaves a process outside the ring.
         if client.nodes().iter().all(|member| member != name) {
-            self.discard(&labels)?;
+            self.discard(&names)?;
             let client = self.own_cluster("removenode")?;
-            let report = client.change_report(labels, None, Vec::new(), clock.elapsed());
+            let report = client.change_report(names, None, Vec::new(), clock.elapsed());
             return Ok(AdminResult::Removed(report));
         }
         // The leader rejects the change while it still considers a restarted node dead.
         if !is_down {
             self.wait_until_settled()?;
         }
-        self.remove_own_nodes(labels, is_down)
+        self.remove_own_nodes(names, is_down)
     }
 
     /// Removes nodes in one ring change. Also deletes the files of local nodes.
     pub(super) fn remove_own_nodes(
         &mut self,
-        labels: Vec<String>,
+        names: Vec<String>,
         force: bool,
     ) -> Result<AdminResult, Error> {
         // Check first, so that an unsupported command is not recorded as a fault.
         self.own_cluster("removenode")?;
         self.note_faults(true);
-        let removed = self.own_cluster("removenode")?.remove(labels.clone(), force)?;
-        self.discard(&labels)?;
+        let removed = self.own_cluster("removenode")?.remove(names.clone(), force)?;
+        self.discard(&names)?;
         Ok(removed)
     }
 
     /// Ends the processes of former members and deletes their files, if kvsim has started them.
-    fn discard(&mut self, labels: &[String]) -> Result<(), Error> {
+    fn discard(&mut self, names: &[String]) -> Result<(), Error> {
         let Some(local) = &mut self.local else { return Ok(()) };
-        for label in labels {
-            local.discard(label);
+        for name in names {
+            local.discard(name);
         }
         self.update_endpoints();
         self.wait_until_settled()

@@ -18,40 +18,36 @@ use super::{LiveClient, NodeAddr, undelivered};
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are
     /// down.
-    pub(crate) fn remove(
-        &mut self,
-        labels: Vec<String>,
-        force: bool,
-    ) -> Result<AdminResult, Error> {
+    pub(crate) fn remove(&mut self, names: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
         // Reject unknown names early, unless the target may be a dead joiner, which the client's
         // ring lacks.
         let follows_change = force && self.is_ring_changing()?;
         if !follows_change {
-            for label in &labels {
-                self.select(Some(label.as_str()))?;
+            for name in &names {
+                self.select(Some(name.as_str()))?;
             }
         }
 
-        let running = self.reachable()?.into_iter().find(|node| labels.contains(&node.label));
+        let running = self.reachable()?.into_iter().find(|node| names.contains(&node.name));
         if let Some(node) = running {
-            if labels.len() != 1 {
-                return Err(Error::LeavingNodeUp { label: node.label });
+            if names.len() != 1 {
+                return Err(Error::LeavingNodeUp { label: node.name });
             }
         } else if force {
-            self.await_detection(&labels)?;
+            self.await_detection(&names)?;
         }
 
         // A baseline taken during another ring change would be wrong.
         let baseline = if follows_change { None } else { self.baseline() };
         let encoded: Vec<String> =
-            labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
+            names.iter().map(|name| percent_encoded(name.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
-        let response = self.post_to_any(&path, labels.first().map(String::as_str))?;
+        let response = self.post_to_any(&path, names.first().map(String::as_str))?;
         let RemovalReply { pairs, notes, .. } = response.into_success()?.parse()?;
         let took = self.http.now().since(started);
 
-        let mut report = self.change_report(labels, baseline, pairs, took);
+        let mut report = self.change_report(names, baseline, pairs, took);
         if force {
             // No other node can list the writes that only a dead node had.
             report.lost_keys = None;
@@ -60,23 +56,23 @@ impl LiveClient {
         Ok(AdminResult::Removed(report))
     }
 
-    /// Waits, up to a timeout, until gossip declares the nodes `labels` dead. Until then, the
+    /// Waits, up to a timeout, until gossip declares the nodes `names` dead. Until then, the
     /// leader would expect them to hand over their data.
     #[expect(
         clippy::disallowed_methods,
         reason = "only asking again can find out what another program knows"
     )]
-    fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
+    fn await_detection(&mut self, names: &[String]) -> Result<(), Error> {
         let deadline = self.http.now() + DETECTION_TIMEOUT;
         let others = self.reachable()?;
         let is_outdated = |member: GossipMember| {
             if member.state < MemberState::Down {
                 // A leaving node is still believed to be alive.
-                labels.contains(&member.node)
+                names.contains(&member.node)
             } else {
                 // A node that has just restarted cannot receive keys while it is believed to be
                 // dead.
-                others.iter().any(|node| node.label == member.node)
+                others.iter().any(|node| node.name == member.node)
             }
         };
 
@@ -88,7 +84,7 @@ impl LiveClient {
                 return Ok(());
             }
             if self.http.is_interrupted() {
-                return Err(Error::LeavingNodeSuspect { label: labels.join(", ") });
+                return Err(Error::LeavingNodeSuspect { label: names.join(", ") });
             }
             std::thread::sleep(DETECTION_POLL.into());
         }
@@ -150,7 +146,7 @@ impl LiveClient {
     /// Posts a command to a reachable node, avoiding `leaving` if possible.
     fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
         let nodes = self.reachable()?;
-        let staying = nodes.iter().find(|node| Some(&*node.label) != leaving);
+        let staying = nodes.iter().find(|node| Some(&*node.name) != leaving);
         self.post(staying.or(nodes.first()).ok_or(Error::NoNodes)?, path)
     }
 

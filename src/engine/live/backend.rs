@@ -99,7 +99,7 @@ impl Inspection for LiveClient {
         }
         for (node, status) in &pages {
             if let Some(outage) = status.as_ref().and_then(|status| status.outage.as_ref()) {
-                self.notes.push(format!("{}: {outage}", node.label));
+                self.notes.push(format!("{}: {outage}", node.name));
             }
         }
 
@@ -107,13 +107,13 @@ impl Inspection for LiveClient {
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let mut reports = Vec::new();
         for (node, status) in &pages {
-            let Some(member) = self.routing.member(&node.label) else { continue };
+            let Some(member) = self.routing.member(&node.name) else { continue };
             // Prefer the id that the node reports: an independent node is a cluster of its own.
             let cluster = match status {
                 Some(status) => status.cluster.0,
                 None => any_cluster.unwrap_or_default(),
             };
-            let host_id = node_uid(cluster, &node.label, member.id);
+            let host_id = node_uid(cluster, &node.name, member.id);
             let report = self.node_report(node, status.as_ref());
             reports.push(StatusReport::new(host_id, report, &ring));
         }
@@ -132,20 +132,20 @@ impl Inspection for LiveClient {
         for ((node, view), (_, status)) in views.into_iter().zip(statuses) {
             let (Some(view), Some(status)) = (view, status) else {
                 if seen_by.is_some() || self.http.is_interrupted() {
-                    return Err(Error::NodeDown { label: node.label });
+                    return Err(Error::NodeDown { label: node.name });
                 }
                 notes.push(format!("{node} does not respond"));
                 continue;
             };
             leaders.push(leader_view(&node, &status));
-            notes.extend(outage_note(&node.label, status.state));
+            notes.extend(outage_note(&node.name, status.state));
             members.extend(view.members.into_iter().map(|member| MemberViewReport {
                 id: member.node,
                 state: member.state,
                 phi: member.phi,
                 incarnation: member.incarnation,
                 epoch: member.epoch,
-                as_seen_by: node.label.clone(),
+                as_seen_by: node.name.clone(),
             }));
         }
 
@@ -163,7 +163,7 @@ impl Inspection for LiveClient {
         for (node, status) in pages {
             match status {
                 Some(status) => views.push(leader_view(&node, &status)),
-                None => down.push(node.label),
+                None => down.push(node.name),
             }
         }
 
@@ -215,18 +215,18 @@ impl LiveClient {
         let copies = merged
             .copies
             .iter()
-            .filter_map(|(label, count)| Some((self.routing.member(label)?.id, *count)))
+            .filter_map(|(name, count)| Some((self.routing.member(name)?.id, *count)))
             .collect();
         Ok(StoredKeys { copies, keys: merged.keys })
     }
 
     /// Builds a node's report from `/status`. No page means that the node is down.
     fn node_report(&self, node: &NodeAddr, status: Option<&StatusPage>) -> NodeReport {
-        let vnodes = self.routing.member(&node.label).map_or(0, |member| member.vnodes);
+        let vnodes = self.routing.member(&node.name).map_or(0, |member| member.vnodes);
         let Some(status) = status else {
-            return NodeReport::new(node.label.clone(), NodeState::Down, vnodes, None);
+            return NodeReport::new(node.name.clone(), NodeState::Down, vnodes, None);
         };
-        let report = NodeReport::new(node.label.clone(), status.state, vnodes, None);
+        let report = NodeReport::new(node.name.clone(), status.state, vnodes, None);
         NodeReport { log_bytes: status.log_bytes, tombstones: status.tombstones, ..report }
     }
 
@@ -245,7 +245,7 @@ impl LiveClient {
             };
 
             counters.push(NodeCounters {
-                id: node.label,
+                id: node.name,
                 operations: status.operation_counts(),
                 latencies: status.latencies,
                 cache_hits: status.cache_hits,
@@ -260,5 +260,5 @@ impl LiveClient {
 }
 
 fn leader_view(node: &NodeAddr, status: &StatusPage) -> LeaderView {
-    LeaderView { node: node.label.clone(), leader: status.leader.clone(), term: status.term }
+    LeaderView { node: node.name.clone(), leader: status.leader.clone(), term: status.term }
 }

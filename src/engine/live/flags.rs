@@ -49,8 +49,8 @@ pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
     let is_local = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let label = if is_local { port.to_string() } else { address.clone() };
-    Ok(NodeAddr { label, address, identity: None })
+    let name = if is_local { port.to_string() } else { address.clone() };
+    Ok(NodeAddr { name, address, identity: None })
 }
 
 /// Returns true for a name, an IPv4 address, or an IPv6 address in brackets.
@@ -73,9 +73,8 @@ mod tests {
 
     #[test]
     fn peer_parses_as_host_and_port() {
-        let contact = |text| {
-            parse_peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap()
-        };
+        let contact =
+            |text| parse_peer(text).map(|NodeAddr { name, address, .. }| (name, address)).unwrap();
 
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));

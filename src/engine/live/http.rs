@@ -476,6 +476,6 @@ mod tests {
     }
 
     fn node_at(address: &str) -> NodeAddr {
-        NodeAddr { label: "x".to_owned(), address: address.to_owned(), identity: None }
+        NodeAddr { name: "x".to_owned(), address: address.to_owned(), identity: None }
     }
 }

@@ -29,11 +29,11 @@ impl MergedKeys {
         let mut copies = BTreeMap::new();
         let mut pages = Vec::new();
         let mut with_intents = BTreeSet::new();
-        for (label, mut listing) in listings {
+        for (name, mut listing) in listings {
             // The merge needs sorted input, so do not trust the node's order.
             listing.sort_unstable();
             let values = listing.iter().filter(|entry| entry.visible).count();
-            copies.insert(label.to_owned(), values as u64);
+            copies.insert(name.to_owned(), values as u64);
             let intents = listing.iter().filter(|entry| entry.has_intent);
             with_intents.extend(intents.map(|entry| entry.key.clone()));
             pages.push(listing);
@@ -56,8 +56,8 @@ impl LiveClient {
     ///
     /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one
     /// timeout.
-    pub(super) fn list(&mut self, label: Option<&str>) -> Result<MergedKeys, Error> {
-        let nodes = self.select(label)?;
+    pub(super) fn list(&mut self, name: Option<&str>) -> Result<MergedKeys, Error> {
+        let nodes = self.select(name)?;
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
         let mut failures = Vec::new();
 
@@ -85,7 +85,7 @@ impl LiveClient {
                 let page: KeysPage = response.parse()?;
                 let (listing, next) =
                     page.into_listing().map_err(|problem| response.malformed(problem))?;
-                listings.entry(&node.label).or_default().extend(listing);
+                listings.entry(&node.name).or_default().extend(listing);
 
                 // A node that repeats its cursor would be read for ever.
                 if next.is_some() && next != cursor {
@@ -106,7 +106,7 @@ impl LiveClient {
         for (node, failure) in &failures {
             self.observe(node, Some(failure));
         }
-        self.unlisted = failures.iter().map(|(node, _)| node.label.clone()).collect();
+        self.unlisted = failures.iter().map(|(node, _)| node.name.clone()).collect();
         Ok(MergedKeys::new(listings))
     }
 }

@@ -188,7 +188,7 @@ impl LiveClient {
         let body = response.into_success()?.body;
         let values = decode_response(&transaction.reads, &body).map_err(|problem| {
             let absence = Absence::Malformed(problem.to_string());
-            Error::CommitUnknown { missing: vec![(node.label, absence)] }
+            Error::CommitUnknown { missing: vec![(node.name, absence)] }
         })?;
         Ok(TransactionReport { values, took: self.http.now().duration_since(started) })
     }
@@ -270,7 +270,7 @@ impl LiveClient {
         let version = response.version()?;
         let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
-        let unreachable = silent.map(|node| (node.label.into(), Absence::Down)).collect();
+        let unreachable = silent.map(|node| (node.name.into(), Absence::Down)).collect();
         let existed = if is_delete { response.existed()? } else { true };
         let took = self.http.now().duration_since(started);
         Ok(WriteReport {
@@ -315,7 +315,7 @@ impl LiveClient {
             } else {
                 timeout + timeout / 4
             };
-            self.last_contact = Some(node.label.clone());
+            self.last_contact = Some(node.name.clone());
             match self.http.send(&node, request.clone(), wait.min(time_left)) {
                 Ok(response) if is_declined(&response, is_write) => {
                     failures.push(format!("{node} refused the request ({})", response.error()));
@@ -323,7 +323,7 @@ impl LiveClient {
                 Ok(response) => {
                     self.observe_response(&node, &response);
                     for failure in newly_silent {
-                        self.notes.push(format!("{failure}, so node {} was asked", node.label));
+                        self.notes.push(format!("{failure}, so node {} was asked", node.name));
                     }
                     return Ok((node, response));
                 }
@@ -437,7 +437,7 @@ impl LiveClient {
 
         // An independent node is its keys' only replica. Use the name that the client gave it.
         if quorum.replicas.len() < 2 {
-            let replicas = vec![node.label.as_str().into()];
+            let replicas = vec![node.name.as_str().into()];
             return Ok(Quorum { acks: replicas.clone(), replicas, needed: quorum.needed });
         }
 

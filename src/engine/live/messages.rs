@@ -244,10 +244,10 @@ impl Quorum {
     }
 
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
-        let labels = |list: &str| Some(list.split_terminator(',').map(Arc::from).collect());
+        let names = |list: &str| Some(list.split_terminator(',').map(Arc::from).collect());
         Ok(Quorum {
-            replicas: header(headers, &REPLICAS, labels)?,
-            acks: header(headers, &ACKS, labels)?,
+            replicas: header(headers, &REPLICAS, names)?,
+            acks: header(headers, &ACKS, names)?,
             needed: header(headers, &NEEDED, |number| number.parse().ok())?,
         })
     }
@@ -327,10 +327,17 @@ pub(crate) struct Rpc {
 pub(crate) enum RpcRequest {
     /// Adds the sender to the ring. A [`JoinResponse`] is sent once a majority knows the node,
     /// which must then listen.
-    Join { label: String, address: String },
+    Join {
+        #[serde(rename = "label")]
+        name: String,
+        address: String,
+    },
     /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no
     /// member has that name.
-    Identify { label: String },
+    Identify {
+        #[serde(rename = "label")]
+        name: String,
+    },
     /// An operator's command to the leader.
     Change(AdminCommand),
     /// Asks for a list of [`PeerAddr`]s.

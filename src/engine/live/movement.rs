@@ -27,10 +27,10 @@ impl LiveClient {
         Some(Baseline { members: self.routing.members.clone(), stored })
     }
 
-    /// Returns the status of the join of the member `label`, unless its leader has died or stepped
+    /// Returns the status of the join of the member `name`, unless its leader has died or stepped
     /// down.
-    pub(crate) fn join_status(&mut self, label: &str) -> Option<JoinStatus> {
-        let number = self.routing.member(label)?.id;
+    pub(crate) fn join_status(&mut self, name: &str) -> Option<JoinStatus> {
+        let number = self.routing.member(name)?.id;
         self.statuses().filter_map(|status| status.last_join).find(|join| join.number == number)
     }
 
@@ -60,7 +60,7 @@ impl LiveClient {
 
         // Another operator may have changed the ring again, so take only the nodes of this change
         // from the current ring.
-        let is_in_change = |member: &Member| names.iter().any(|name| **name == *member.label);
+        let is_in_change = |member: &Member| names.iter().any(|name| **name == *member.name);
         let staying = before.iter().filter(|member| !is_in_change(member));
         let current = self.routing.members.iter();
         let joined = current.filter(|member| is_in_change(member) && !before.contains(member));

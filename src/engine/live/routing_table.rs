@@ -1,7 +1,7 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
-//! Tokens depend only on the members' labels and vnode counts, so they are the same as on the
-//! nodes. When the client shards keys over independent nodes, the labels come from the addresses:
+//! Tokens depend only on the members' names and vnode counts, so they are the same as on the
+//! nodes. When the client shards keys over independent nodes, the names come from the addresses:
 //! neither the order of the peers nor their health moves a key.
 
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ impl RoutingTable {
         let mut members = Vec::new();
         let mut addresses = BTreeMap::new();
         for (id, peer) in (1..).map(NodeId).zip(peers) {
-            members.push(Member::new(id, &*peer.label, SHARD_VNODES));
+            members.push(Member::new(id, &*peer.name, SHARD_VNODES));
             addresses.insert(id, peer.address.clone());
         }
 
@@ -91,11 +91,11 @@ impl RoutingTable {
         self.cluster.is_none() && !self.members.is_empty()
     }
 
-    /// Returns the members whose address is known, sorted by label.
+    /// Returns the members whose address is known, sorted by name.
     pub(crate) fn nodes(&self) -> Vec<NodeAddr> {
         let mut nodes: Vec<NodeAddr> =
             self.members.iter().filter_map(|member| self.node(member)).collect();
-        nodes.sort_by(|one, other| one.label.cmp(&other.label));
+        nodes.sort_by(|one, other| one.name.cmp(&other.name));
         nodes
     }
 
@@ -103,22 +103,22 @@ impl RoutingTable {
     pub(crate) fn node(&self, member: &Member) -> Option<NodeAddr> {
         let identity = self.cluster.map(|cluster| Identity { cluster, node: Some(member.id) });
         Some(NodeAddr {
-            label: member.label.to_string(),
+            name: member.name.to_string(),
             address: self.addresses.get(&member.id)?.clone(),
             identity,
         })
     }
 
-    pub(crate) fn member(&self, label: &str) -> Option<&Member> {
-        self.members.iter().find(|member| *member.label == *label)
+    pub(crate) fn member(&self, name: &str) -> Option<&Member> {
+        self.members.iter().find(|member| *member.name == *name)
     }
 
     /// Returns the names of the members, sorted.
-    pub(crate) fn labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> =
-            self.members.iter().map(|member| member.label.to_string()).collect();
-        labels.sort();
-        labels
+    pub(crate) fn names(&self) -> Vec<String> {
+        let mut names: Vec<String> =
+            self.members.iter().map(|member| member.name.to_string()).collect();
+        names.sort();
+        names
     }
 
     /// Returns the preference list of a key.
@@ -138,7 +138,7 @@ impl RoutingTable {
             zones: Vec::new(),
             hash: hash.0,
             token,
-            replicas: self.owners(key).map(|member| member.label.to_string()).collect(),
+            replicas: self.owners(key).map(|member| member.name.to_string()).collect(),
         }
     }
 }
@@ -153,7 +153,7 @@ mod tests {
 
     fn peers(ports: &[u16]) -> Vec<NodeAddr> {
         let peer = |port: &u16| NodeAddr {
-            label: port.to_string(),
+            name: port.to_string(),
             address: format!("127.0.0.1:{port}"),
             identity: None,
         };
@@ -186,7 +186,7 @@ mod tests {
 
         let table = read(|_| ()).unwrap();
         assert_eq!(
-            (table.epoch, table.replicas, table.labels()),
+            (table.epoch, table.replicas, table.names()),
             (Epoch(5), 2, vec!["a".to_owned()])
         );
 

@@ -86,15 +86,15 @@ impl Fake {
     }
 }
 
-fn contact(label: &str, address: &str) -> NodeAddr {
-    NodeAddr { label: label.to_owned(), address: address.to_owned(), identity: None }
+fn contact(name: &str, address: &str) -> NodeAddr {
+    NodeAddr { name: name.to_owned(), address: address.to_owned(), identity: None }
 }
 
 /// A page of the ring of nodes called so, in order.
 fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
-    let members = (1..).zip(nodes).map(|(number, (label, address))| {
+    let members = (1..).zip(nodes).map(|(number, (name, address))| {
         json!({
-            "node": label,
+            "node": name,
             "number": number,
             "vnodes": 64,
             "address": address,
@@ -177,10 +177,10 @@ fn pair(
 }
 
 /// A key whose primary is that node.
-fn key_of(client: &LiveClient, label: &str) -> Vec<u8> {
+fn key_of(client: &LiveClient, name: &str) -> Vec<u8> {
     let keys = (0..).map(|number| format!("key {number}").into_bytes());
     let is_primary =
-        |key: &Vec<u8>| client.routing.locate(&Key::new(key).unwrap()).replicas[0] == label;
+        |key: &Vec<u8>| client.routing.locate(&Key::new(key).unwrap()).replicas[0] == name;
     keys.take(1_000).find(is_primary).unwrap()
 }
 

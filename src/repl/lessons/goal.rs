@@ -326,7 +326,7 @@ impl Measure {
             }
             Measure::DeclaredDead(name) => declared_dead(cluster, name).to_string(),
             Measure::State(name) => {
-                if !cluster.world_view().ring_labels().contains(&name.as_str()) {
+                if !cluster.world_view().ring_names().contains(&name.as_str()) {
                     return None;
                 }
                 String::from(if is_down(cluster, name) { "down" } else { "up" })
@@ -358,7 +358,7 @@ fn declared_dead(cluster: &Cluster, name: &str) -> usize {
     let world = cluster.world_view();
     let views = world.hosts.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
     views
-        .filter(|view| view.state == MemberState::Down && world.hosts.label(view.node) == name)
+        .filter(|view| view.state == MemberState::Down && world.hosts.name(view.node) == name)
         .count()
 }
 

@@ -147,8 +147,8 @@ fn header(config: &ClusterConfig) -> String {
 fn joins(config: &ClusterConfig, members: &[Member]) -> String {
     let empty = ClusterConfig { nodes: 0, zones: ZoneLayout::default(), ..config.clone() };
     let mut text = header(&empty);
-    for Member { label, vnodes, zone, .. } in members {
-        text += &format!("addnode {label} --zone {zone}");
+    for Member { name, vnodes, zone, .. } in members {
+        text += &format!("addnode {name} --zone {zone}");
         if *vnodes != config.vnodes {
             text += &format!(" --weight {}", f64::from(*vnodes) / f64::from(config.vnodes));
         }

@@ -60,7 +60,7 @@ pub fn key(uri: &Uri) -> Result<Key, HttpError> {
 }
 
 /// Decodes the name of a node in a path.
-pub fn label(part: &str) -> Result<String, HttpError> {
+pub fn name(part: &str) -> Result<String, HttpError> {
     String::from_utf8(percent_decode(part)?).map_err(|_| {
         HttpError::bad_request("the node's name is not UTF-8", "`GET /members` lists the names")
     })

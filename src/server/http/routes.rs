@@ -232,9 +232,9 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
     let list = part.strip_suffix("/remove").unwrap_or(part);
     // Split before decoding, so that an encoded comma is not a separator.
-    let labels = list.split(',').map(request::label).collect::<Result<_, _>>()?;
+    let names = list.split(',').map(request::name).collect::<Result<_, _>>()?;
 
-    let command = AdminCommand::RemoveNodes { labels, force: query.force };
+    let command = AdminCommand::RemoveNodes { names, force: query.force };
     Ok(json(&app.service.change(command, client.0).await?))
 }
 

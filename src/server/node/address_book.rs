@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::wire::PeerAddr;
-use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time, check_label};
+use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time, check_name};
 
 use crate::engine::live::is_node_address;
 
@@ -23,7 +23,7 @@ impl AddressBook {
     pub fn merge(&mut self, peers: &[PeerAddr]) -> Vec<NodeId> {
         let mut changed = Vec::new();
         for peer in peers {
-            if check_label(&peer.label).is_err() || !is_node_address(&peer.address) {
+            if check_name(&peer.name).is_err() || !is_node_address(&peer.address) {
                 continue;
             }
             let is_accepted = match self.get(peer.node) {
@@ -59,7 +59,7 @@ impl AddressBook {
     /// Serializes the book, one line per node.
     pub fn to_text(&self) -> String {
         let line = |peer: &PeerAddr| {
-            format!("{} {} {} {}\n", peer.node.0, peer.label, peer.address, peer.since.0)
+            format!("{} {} {} {}\n", peer.node.0, peer.name, peer.address, peer.since.0)
         };
         self.0.values().map(line).collect()
     }
@@ -78,10 +78,10 @@ impl AddressBook {
 fn parse_line(line: &str) -> Option<PeerAddr> {
     let mut words = line.split_whitespace();
     let node = NodeId(words.next()?.parse().ok()?);
-    let label = words.next()?.to_owned();
+    let name = words.next()?.to_owned();
     let address = words.next()?.to_owned();
     let since = Time(words.next()?.parse().ok()?);
-    Some(PeerAddr { node, label, address, since })
+    Some(PeerAddr { node, name, address, since })
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
     fn peer(node: u32, address: &str, since: u64) -> PeerAddr {
         PeerAddr {
             node: NodeId(node),
-            label: format!("n{node}"),
+            name: format!("n{node}"),
             address: address.to_owned(),
             since: Time(since),
         }
@@ -145,7 +145,7 @@ mod tests {
             assert_eq!(addresses.merge(&[peer(1, wrong, 9), peer(2, wrong, 9)]), [], "{wrong}");
         }
 
-        addresses.merge(&[PeerAddr { label: "x\n9 y".to_owned(), ..peer(2, "127.0.0.1:2", 0) }]);
+        addresses.merge(&[PeerAddr { name: "x\n9 y".to_owned(), ..peer(2, "127.0.0.1:2", 0) }]);
         assert_eq!(addresses, before);
         assert_eq!(AddressBook::from_text("1 n1 127.0.0.1:1 0\n2 n2 example.org:80 0\n"), before);
     }

@@ -28,7 +28,7 @@ use kvsim_core::storage::store::StoreOptions;
 use kvsim_core::storage::wal::{Wal, WalOptions};
 use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::RngStreams;
-use kvsim_core::types::{Epoch, Limits, NodeId, check_label};
+use kvsim_core::types::{Epoch, Limits, NodeId, check_name};
 use kvsim_sim::api::Error;
 use log::{info, warn};
 
@@ -41,7 +41,7 @@ use crate::engine::live::messages::JoinResponse;
 pub struct NodeDir {
     pub directory: Directory,
     pub settings: NodeSettings,
-    pub label: Arc<str>,
+    pub name: Arc<str>,
     /// The node's ID according to its WAL; `None` before it has joined.
     pub id: Option<NodeId>,
     pub has_wal: bool,
@@ -66,18 +66,18 @@ impl NodeDir {
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let manifest =
             Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid, has_zones: false };
-        let (directory, labels) = match &settings.data_dir {
+        let (directory, names) = match &settings.data_dir {
             Some(path) => Directory::open(path, &manifest)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &manifest)?,
         };
         directory.check_flags(settings.replicas, settings.vnodes)?;
 
-        let label = choose_label(settings, &labels)?;
-        let has_wal = Wal::exists(&*directory.disk, &label)?;
+        let name = choose_name(settings, &names)?;
+        let has_wal = Wal::exists(&*directory.disk, &name)?;
         let mut dir = NodeDir {
             directory,
             settings: settings.clone(),
-            label,
+            name,
             id: None,
             has_wal,
             topology: Topology::empty(replicas, vnodes),
@@ -87,16 +87,16 @@ impl NodeDir {
         // A member must have a WAL. With `--recover`, a lost one is replaced.
         let was_member = dir.directory.has_nodes();
         if was_member && !has_wal {
-            dir.directory.replace_missing_wal(&dir.label, dir.settings.config.recover_prefix)?;
+            dir.directory.replace_missing_wal(&dir.name, dir.settings.config.recover_prefix)?;
             dir.has_wal = true;
         } else {
-            dir.directory.vacate_if_removed(&dir.label)?;
+            dir.directory.vacate_if_removed(&dir.name)?;
         }
 
         // The WAL's last topology has the node's ID, unless the node is not in it.
         let (topology, is_rolled_back) = if dir.has_wal { dir.read_wal()? } else { (None, false) };
         dir.topology = topology.unwrap_or(dir.topology);
-        dir.id = dir.topology.find(&dir.label).map(|member| member.id);
+        dir.id = dir.topology.find(&dir.name).map(|member| member.id);
         if dir.id.is_none() && was_member {
             dir.id = Some(dir.id_from_addresses(is_rolled_back)?);
         }
@@ -106,12 +106,12 @@ impl NodeDir {
     /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named
     /// it.
     fn id_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
-        let label = self.label.to_string();
+        let name = self.name.to_string();
         let directory = self.settings.location();
         let topology = &self.topology;
 
         // Take the last entry, because an earlier node of the same name has a lower ID.
-        let entry = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
+        let entry = self.load_addresses()?.0.into_values().rfind(|peer| peer.name == name);
         // The ID must be newer than the topology. Otherwise the topology shows that the node was
         // removed.
         if is_rolled_back
@@ -122,15 +122,15 @@ impl NodeDir {
         }
 
         if topology.epoch() == Epoch(0) {
-            return Err(NodeError::NoIdentity { label, directory });
+            return Err(NodeError::NoIdentity { name, directory });
         }
-        Err(NodeError::HasLeft { label, directory })
+        Err(NodeError::HasLeft { name, directory })
     }
 
     /// Turns a new directory into that of a member that lost all its files. `addresses` contains
     /// the member's ID.
     pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
-        Wal::mark_lost(&*self.directory.disk, &self.label)?;
+        Wal::mark_lost(&*self.directory.disk, &self.name)?;
         self.save_addresses(addresses)?;
         self.directory.finish_creation()?;
         self.directory.set_has_nodes(true)
@@ -138,9 +138,9 @@ impl NodeDir {
 
     /// Returns the WAL's last topology, and whether the WAL is marked as rolled back.
     fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
-        let identity = self.directory.wal_identity(&self.label);
+        let identity = self.directory.wal_identity(&self.name);
         let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.wal_options())?;
-        self.recovery_note = wal.recovery.note(&self.label);
+        self.recovery_note = wal.recovery.note(&self.name);
         let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
         Ok((wal.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
     }
@@ -186,8 +186,8 @@ impl NodeDir {
         let config = NodeConfig {
             disk: Arc::clone(&self.directory.disk),
             id,
-            label: Arc::clone(&self.label),
-            uid: self.directory.wal_identity(&self.label).uid,
+            name: Arc::clone(&self.name),
+            uid: self.directory.wal_identity(&self.name).uid,
             store: StoreOptions {
                 wal: self.wal_options(),
                 cache: CacheLimit::Entries(cache_entries),
@@ -216,7 +216,7 @@ impl NodeDir {
             let keys = counted(node.replica().store().stats().keys, "key");
             info!("recovered {keys} from {records} of the write-ahead log");
         }
-        if let Some(note) = recovered.rollback_note(&self.label) {
+        if let Some(note) = recovered.rollback_note(&self.name) {
             warn!("{note}");
         }
 
@@ -238,7 +238,7 @@ impl NodeDir {
         if !is_founder {
             return empty;
         }
-        let members = vec![Member::new(id, Arc::clone(&self.label), vnodes)];
+        let members = vec![Member::new(id, Arc::clone(&self.name), vnodes)];
         TopologyRecord {
             epoch: Epoch(1),
             next_node: NodeId(id.0 + 1),
@@ -250,17 +250,17 @@ impl NodeDir {
 }
 
 /// Returns the node's name: that of the node in the directory, or else the one from the flags.
-/// `labels` are the nodes that the directory holds.
-fn choose_label(settings: &NodeSettings, labels: &[String]) -> Result<Arc<str>, NodeError> {
-    let given = settings.label();
-    check_label(&given).map_err(Error::from)?;
+/// `names` are the nodes that the directory holds.
+fn choose_name(settings: &NodeSettings, names: &[String]) -> Result<Arc<str>, NodeError> {
+    let given = settings.name();
+    check_name(&given).map_err(Error::from)?;
 
     let directory = settings.location();
-    match labels {
+    match names {
         [] => Ok(given.into()),
         [stored] if settings.flags.id.is_none() || *stored == given => Ok(stored.as_str().into()),
         [stored] => Err(NodeError::OtherId { given, stored: stored.clone(), directory }),
-        _ => Err(NodeError::SeveralNodes { labels: labels.join(", "), directory }),
+        _ => Err(NodeError::SeveralNodes { names: names.join(", "), directory }),
     }
 }
 

@@ -21,21 +21,21 @@ pub enum NodeError {
     Refused(Diagnostic),
     /// A process without data has a member's name. It may be that member, having lost its
     /// directory.
-    NameTaken { label: String, address: String },
+    NameTaken { name: String, address: String },
     /// The directory belongs to a node that was removed.
-    HasLeft { label: String, directory: String },
+    HasLeft { name: String, directory: String },
     /// Neither the WAL nor the saved addresses identify the directory's member.
-    NoIdentity { label: String, directory: String },
+    NoIdentity { name: String, directory: String },
     /// `--recover` was given without a directory, and without a node that could restore this one.
     NothingToRecover { directory: String },
     /// The directory belongs to an embedded store, or has foreign contents.
-    SeveralNodes { labels: String, directory: String },
+    SeveralNodes { names: String, directory: String },
     /// `--join` names a node in a different cluster from the directory's.
     OtherCluster { address: String, directory: String },
     /// `--recover alone` was given, and another node of the cluster answers.
     NotAlone { address: String },
     /// Another process is already running as this node.
-    Running { label: String, address: String, directory: String },
+    Running { name: String, address: String, directory: String },
     /// `--id` differs from the name stored in the directory.
     OtherId { given: String, stored: String, directory: String },
 }
@@ -63,20 +63,20 @@ impl NodeError {
             )
             .hint("give the address of a running node, or omit `--join` to start a new cluster"),
             Self::Refused(diagnostic) => diagnostic.clone(),
-            Self::NameTaken { label, address } => {
-                let message = format!("the cluster already has a node named '{label}'");
+            Self::NameTaken { name, address } => {
+                let message = format!("the cluster already has a node named '{name}'");
                 Diagnostic::new(ErrorCode::NodeExists, message).hint(format!(
                     "choose another name with `--id`, or, if that node has lost its files, \
                      rebuild it with `--recover prefix --join {address}`"
                 ))
             }
-            Self::HasLeft { label, directory } => {
-                Diagnostic::new(ErrorCode::NodeLeft, format!("node {label} has left its cluster"))
+            Self::HasLeft { name, directory } => {
+                Diagnostic::new(ErrorCode::NodeLeft, format!("node {name} has left its cluster"))
                     .hint(format!("remove {directory} to use it for a new node"))
             }
-            Self::NoIdentity { label, directory } => Diagnostic::new(
+            Self::NoIdentity { name, directory } => Diagnostic::new(
                 ErrorCode::MissingFiles,
-                format!("{directory} has lost the member ID of node {label}"),
+                format!("{directory} has lost the member ID of node {name}"),
             )
             .hint("move it away, and start the node with `--join HOST:PORT --recover prefix`"),
             Self::NothingToRecover { directory } => Diagnostic::new(
@@ -87,10 +87,10 @@ impl NodeError {
                 "add `--join HOST:PORT` to rebuild it from the others, or omit `--recover` to \
                  start a new cluster",
             ),
-            Self::SeveralNodes { labels, directory } => Diagnostic::new(
+            Self::SeveralNodes { names, directory } => Diagnostic::new(
                 ErrorCode::WrongDirectoryKind,
                 format!(
-                    "{directory} holds several nodes ({labels}), but `kvsim node` runs only one"
+                    "{directory} holds several nodes ({names}), but `kvsim node` runs only one"
                 ),
             )
             .hint("open it with the library, or choose another `--data-dir`"),
@@ -110,9 +110,9 @@ impl NodeError {
                 ),
             )
             .hint("use `--recover prefix`"),
-            Self::Running { label, address, directory } => Diagnostic::new(
+            Self::Running { name, address, directory } => Diagnostic::new(
                 ErrorCode::AlreadyRunning,
-                format!("node {label} is already running at {address}"),
+                format!("node {name} is already running at {address}"),
             )
             .hint(format!(
                 "stop that process first, or remove {directory} if it is a copy, and join as a \

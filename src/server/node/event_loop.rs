@@ -102,7 +102,7 @@ impl NodeLoop {
         let mut addresses = dir.load_addresses()?;
         addresses.set_own(PeerAddr {
             node: me,
-            label: dir.label.to_string(),
+            name: dir.name.to_string(),
             address: address.into(),
             since: now.wall,
         });
@@ -431,12 +431,12 @@ impl NodeLoop {
 
 impl NodeFacts for NodeLoop {
     fn name(&self, node: NodeId) -> String {
-        if let Some(label) = self.topology().label(node) {
-            return label.to_string();
+        if let Some(name) = self.topology().name(node) {
+            return name.to_string();
         }
         // A node that is not in the ring may still be in the address book.
         match self.addresses.get(node) {
-            Some(peer) => peer.label.clone(),
+            Some(peer) => peer.name.clone(),
             None => node.0.to_string(),
         }
     }

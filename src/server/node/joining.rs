@@ -8,7 +8,7 @@ use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::FORMAT;
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, NodeId, Time, check_new_label};
+use kvsim_core::types::{Duration, NodeId, Time, check_new_name};
 use kvsim_sim::api::{Error, ErrorCode};
 use log::{info, warn};
 
@@ -42,7 +42,7 @@ pub fn find_identity(
         exists = reclaim_identity(settings, contact, address)?;
     }
     if !exists {
-        check_new_label(&settings.label()).map_err(Error::from)?;
+        check_new_name(&settings.name()).map_err(Error::from)?;
     }
 
     // A new directory takes its settings from the cluster, so the join comes first.
@@ -73,7 +73,7 @@ pub fn find_identity(
     // The directory is from an unfinished join. The node gets a new ID, and starts empty.
     let response = join(settings, &contacts, Some(&dir), address)?;
     if dir.has_wal {
-        dir.directory.remove_node(&dir.label)?;
+        dir.directory.remove_node(&dir.name)?;
     }
     save_cluster_addresses(&dir, &response)?;
     Ok((dir, Some(response.number)))
@@ -92,7 +92,7 @@ fn reclaim_identity(
     contact: &str,
     address: &str,
 ) -> Result<bool, NodeError> {
-    let member = find_member(contact, &settings.label()).map_err(|error| NodeError::NoContact {
+    let member = find_member(contact, &settings.name()).map_err(|error| NodeError::NoContact {
         address: contact.to_owned(),
         why: error.to_string(),
     })?;
@@ -104,7 +104,7 @@ fn reclaim_identity(
     // still be running.
     let own_address = PeerAddr {
         node: member.number,
-        label: settings.label(),
+        name: settings.name(),
         address: address.to_owned(),
         since: Time(0),
     };
@@ -114,8 +114,8 @@ fn reclaim_identity(
 }
 
 /// Asks `contact` for the member with exactly this name.
-fn find_member(contact: &str, label: &str) -> Result<Option<JoinResponse>, RpcError> {
-    Rpc::new(RpcRequest::Identify { label: label.to_owned() }).send(contact, None)
+fn find_member(contact: &str, name: &str) -> Result<Option<JoinResponse>, RpcError> {
+    Rpc::new(RpcRequest::Identify { name: name.to_owned() }).send(contact, None)
 }
 
 /// Fetches current addresses for a restarting node, and checks that it is not already running
@@ -163,7 +163,7 @@ fn find_peers(
         && is_running_at(&old.address, Identity { node: Some(id), ..cluster })
     {
         return Err(NodeError::Running {
-            label: old.label.clone(),
+            name: old.name.clone(),
             address: old.address.clone(),
             directory: settings.location(),
         });
@@ -243,11 +243,11 @@ fn join(
     dir: Option<&NodeDir>,
     own_address: &str,
 ) -> Result<JoinResponse, NodeError> {
-    let label = match dir {
-        Some(dir) => dir.label.to_string(),
-        None => settings.label(),
+    let name = match dir {
+        Some(dir) => dir.name.to_string(),
+        None => settings.name(),
     };
-    let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: own_address.to_owned() });
+    let rpc = Rpc::new(RpcRequest::Join { name: name.clone(), address: own_address.to_owned() });
     let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
     let clock = MonotonicClock::start();
     // Rebuilding a member requires a new directory and the member's exact name.
@@ -276,9 +276,9 @@ fn join(
             // This process may be a member that has lost its directory. If so, say how to rebuild.
             if can_rebuild
                 && refusal.code == Some(ErrorCode::NodeExists)
-                && matches!(find_member(&address, &label), Ok(Some(_)))
+                && matches!(find_member(&address, &name), Ok(Some(_)))
             {
-                return Err(NodeError::NameTaken { label, address });
+                return Err(NodeError::NameTaken { name, address });
             }
 
             let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));

@@ -76,12 +76,12 @@ impl Peers {
     }
 
     /// Reports an encoding error, once per peer, because the message will be resent.
-    pub fn report_unsent(&self, to: NodeId, label: &str, error: FrameError) {
+    pub fn report_unsent(&self, to: NodeId, name: &str, error: FrameError) {
         if let Some(link) = self.links.get(&to)
             && !link.has_reported_unsent.get()
         {
             link.has_reported_unsent.set(true);
-            warn!("a message to node {label} was not sent: {error}");
+            warn!("a message to node {name} was not sent: {error}");
         }
     }
 
@@ -127,7 +127,7 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
             421 => "a different node is listening at that address",
             _ => continue,
         };
-        warn!("cannot reach node {} at {}: {why}", peer.label, peer.address);
+        warn!("cannot reach node {} at {}: {why}", peer.name, peer.address);
     }
 }
 
@@ -296,7 +296,7 @@ mod tests {
         let since = kvsim_core::types::Time(0);
         peers.set_address(PeerAddr {
             node,
-            label: "b".into(),
+            name: "b".into(),
             address: "127.0.0.1:1".into(),
             since,
         });

@@ -31,7 +31,7 @@ pub struct BalanceOptions {
 /// The balance of several rings of the same nodes.
 #[derive(Debug, Serialize)]
 pub struct BalanceReport {
-    /// The labels of the nodes.
+    /// The names of the nodes.
     pub ids: Vec<String>,
     /// The number of replicas per key.
     pub replicas: u8,
@@ -116,11 +116,11 @@ impl BalanceInput {
 
         let cluster_row = vnode_counts.iter().position(|vnodes| *vnodes == self.vnodes);
         Ok(BalanceReport {
-            ids: self.members.iter().map(|member| member.label.to_string()).collect(),
+            ids: self.members.iter().map(|member| member.name.to_string()).collect(),
             replicas: self.replicas,
             primaries_only: self.is_fully_replicated(),
             keys: if self.keys.is_empty() { None } else { Some(self.keys.len() as u64) },
-            joiner: joiner.label.to_string(),
+            joiner: joiner.name.to_string(),
             rows,
             main_row: cluster_row.unwrap_or(vnode_counts.len() - 1),
             notes: Vec::new(),
@@ -164,9 +164,9 @@ impl BalanceInput {
     /// Measures `hash mod N` placement.
     fn modulo_row(&self, joiner: &Member) -> BalanceRow {
         let mut before = self.members.clone();
-        before.sort_by(|one, other| one.label.cmp(&other.label));
+        before.sort_by(|one, other| one.name.cmp(&other.name));
         let mut after = before.clone();
-        after.insert(before.partition_point(|member| member.label < joiner.label), joiner.clone());
+        after.insert(before.partition_point(|member| member.name < joiner.name), joiner.clone());
 
         let tokens: Vec<Token> = if self.keys.is_empty() {
             // The placements on N and N + 1 nodes repeat after N(N + 1) hashes, so these stand for
@@ -237,13 +237,12 @@ impl BalanceInput {
         Member { vnodes: weighted_vnodes(vnodes, weight), ..member.clone() }
     }
 
-    /// Returns the next `nodeN` whose label is free.
+    /// Returns the next `nodeN` whose name is free.
     fn joiner(&self) -> Member {
-        let is_taken = |label: &str| {
-            self.members.iter().any(|member| member.label.eq_ignore_ascii_case(label))
-        };
+        let is_taken =
+            |name: &str| self.members.iter().any(|member| member.name.eq_ignore_ascii_case(name));
         let mut number = self.members.len() as u32 + 1;
-        while is_taken(&self.numbered_member(number).label) {
+        while is_taken(&self.numbered_member(number).name) {
             number += 1;
         }
         let highest_id = self.members.iter().map(|member| member.id.0).max().unwrap_or(0);

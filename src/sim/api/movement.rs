@@ -127,7 +127,7 @@ impl MoveTracker {
 
         let expected = RingChangeReport {
             zone,
-            nodes: members.iter().map(|member| member.label.to_string()).collect(),
+            nodes: members.iter().map(|member| member.name.to_string()).collect(),
             tokens: members.iter().map(|member| u32::from(member.vnodes)).sum(),
             moved_keys,
             named_keys,
@@ -331,7 +331,7 @@ pub(crate) fn lost_keys_note(node_names: &str, lost: &[Key]) -> Option<String> {
 }
 
 /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and
-/// the next ones. `members` must be sorted by label.
+/// the next ones. `members` must be sorted by name.
 pub(super) fn owners_by_modulo(members: &[Member], replicas: usize, token: Token) -> Replicas {
     let Some(first) = token.0.checked_rem(members.len() as u64) else { return Replicas::NONE };
     let (before, from) = members.split_at(first as usize);
@@ -342,7 +342,7 @@ pub(super) fn owners_by_modulo(members: &[Member], replicas: usize, token: Token
 #[derive(Debug)]
 struct MemberSet {
     ring: NaiveRing,
-    /// Sorted by label.
+    /// Sorted by name.
     members: Vec<Member>,
     replicas: usize,
 }
@@ -351,7 +351,7 @@ impl MemberSet {
     fn new(members: &[Member], replicas: u8) -> MemberSet {
         let ring = NaiveRing::new(members, replicas);
         let mut members = members.to_vec();
-        members.sort_by(|one, other| one.label.cmp(&other.label));
+        members.sort_by(|one, other| one.name.cmp(&other.name));
         MemberSet { ring, replicas: members.len().min(replicas.into()).min(MAX_REPLICAS), members }
     }
 
@@ -497,14 +497,14 @@ impl RingPlan {
             };
             let ring = shares_before.get(&member.id).copied().unwrap_or_default();
             let pending = shares_after.get(&member.id).copied().unwrap_or_default();
-            members.push(PlannedMember { id: member.label.to_string(), status, ring, pending });
+            members.push(PlannedMember { id: member.name.to_string(), status, ring, pending });
         }
         members.sort_by(|one, other| one.id.cmp(&other.id));
 
         // Predict the transfers.
         let moved = planned_transfers(topology, &ring, &stored.keys, is_up, value_of)?;
         let name_of = |id: NodeId| match all_members.iter().find(|member| member.id == id) {
-            Some(member) => member.label.to_string(),
+            Some(member) => member.name.to_string(),
             None => String::new(),
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, name_of), topology.epoch());
@@ -544,12 +544,12 @@ impl RingPlan {
         self.change.pairs.iter().map(|pair| pair.bytes).sum()
     }
 
-    /// Returns the node that would send the most bytes. Ties go to the first label.
+    /// Returns the node that would send the most bytes. Ties go to the first name.
     pub fn busiest_sender(&self) -> Option<PlannedTraffic> {
         self.busiest(|pair| &pair.from)
     }
 
-    /// Returns the node that would receive the most bytes. Ties go to the first label.
+    /// Returns the node that would receive the most bytes. Ties go to the first name.
     pub fn busiest_receiver(&self) -> Option<PlannedTraffic> {
         self.busiest(|pair| &pair.to)
     }
@@ -618,7 +618,7 @@ fn transfers(
 }
 
 impl PairReport {
-    /// Lists the data that each donor sent to each receiver, with the nodes' labels.
+    /// Lists the data that each donor sent to each receiver, with the nodes' names.
     pub(crate) fn all(
         moved: &TransferStats,
         name_of: impl Fn(NodeId) -> String,
@@ -637,7 +637,7 @@ impl PairReport {
 }
 
 impl RepairReport {
-    /// Reports a completed repair, with the nodes' labels.
+    /// Reports a completed repair, with the nodes' names.
     pub(crate) fn new(
         moved: &TransferStats,
         name_of: impl Fn(NodeId) -> String,

@@ -79,7 +79,7 @@ pub struct TimedEvent {
 }
 
 /// A node's name.
-pub type Label = Arc<str>;
+pub type NodeName = Arc<str>;
 
 /// An event of a recording.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -143,20 +143,20 @@ pub enum RecordedEvent {
     Network { partitions: Vec<Sides>, faults: Vec<String> },
     /// A node's state and faults.
     Node {
-        node: Label,
+        node: NodeName,
         #[cfg_attr(test, ts(type = "string"))]
         state: NodeState,
         faults: Vec<String>,
     },
     /// The view that all `nodes` now share. A node that names itself is the leader.
     Beliefs {
-        nodes: Vec<Label>,
+        nodes: Vec<NodeName>,
         #[serde(flatten)]
         view: NodeView,
     },
     /// A node's key count, WAL size, and hints per target.
     Figures {
-        node: Label,
+        node: NodeName,
         keys: u64,
         /// The number of values with a TTL, if there are any. `keys` counts them also after they
         /// have expired.
@@ -164,10 +164,10 @@ pub enum RecordedEvent {
         expiring: Option<u64>,
         log_bytes: u64,
         #[serde(skip_serializing_if = "Option::is_none")]
-        hints: Option<BTreeMap<Label, u64>>,
+        hints: Option<BTreeMap<NodeName, u64>>,
     },
     /// A node's counts are unknown until its next `Figures` event.
-    Uncounted { node: Label },
+    Uncounted { node: NodeName },
     /// Simulated clients begin or end. They begin no request after `until_us`.
     Clients {
         running: bool,
@@ -176,13 +176,13 @@ pub enum RecordedEvent {
         until_us: Option<Time>,
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
-    Queues { lengths: BTreeMap<Label, usize> },
+    Queues { lengths: BTreeMap<NodeName, usize> },
     /// The tail of a node's WAL. If it `continues`, the records directly follow those of the node's
     /// previous `Log` event. `obsolete` lists the sequence numbers of newly obsolete records, and
     /// `synced` is that of the last fsynced record. The first event after a crash, and the first
     /// after the restart, list the `lost` records, if any.
     Log {
-        node: Label,
+        node: NodeName,
         total: usize,
         continues: bool,
         records: Vec<LogRecord>,
@@ -195,7 +195,7 @@ pub enum RecordedEvent {
     },
     /// A node's cache has changed.
     Cache {
-        node: Label,
+        node: NodeName,
         #[serde(flatten)]
         figures: Box<CacheFigures>,
     },
@@ -206,7 +206,7 @@ pub enum RecordedEvent {
         op: u64,
         #[cfg_attr(test, ts(type = "'ok' | 'failed' | 'indeterminate'"))]
         outcome: &'static str,
-        acks: Vec<Label>,
+        acks: Vec<NodeName>,
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -234,8 +234,8 @@ pub enum RecordedEvent {
     /// A message is sent. Background messages have no `op`, and are only sampled.
     Send {
         id: u32,
-        from: Label,
-        to: Label,
+        from: NodeName,
+        to: NodeName,
         what: &'static str,
         #[serde(skip_serializing_if = "Option::is_none")]
         op: Option<u64>,
@@ -253,7 +253,7 @@ pub enum RecordedEvent {
     /// A node's copy of a key changes. Without `value` it is a tombstone, and without `version` it
     /// is gone.
     Store {
-        node: Label,
+        node: NodeName,
         key: AsText<ShortKey>,
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<AsText<Version>>,
@@ -270,13 +270,13 @@ pub enum RecordedEvent {
     },
     /// The `Store` event with this version is superseded. The recording may lack the new version.
     Replaced {
-        node: Label,
+        node: NodeName,
         key: AsText<ShortKey>,
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<AsText<Version>>,
     },
     /// A node stores a hint, or is done with it.
-    Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
+    Hint { node: NodeName, target: NodeName, key: AsText<ShortKey>, what: &'static str },
     /// A notable moment that the page can jump to. `ops` has the lost write or stale read, then the
     /// newer write.
     Mark {
@@ -345,7 +345,7 @@ pub struct OperationStart {
     /// The operation's number.
     pub op: u64,
     /// The coordinator.
-    pub node: Label,
+    pub node: NodeName,
     /// The kind of operation.
     #[cfg_attr(test, ts(type = "'put' | 'get' | 'del' | 'commit'"))]
     pub what: &'static str,
@@ -357,7 +357,7 @@ pub struct OperationStart {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<AsText<ShortValue>>,
     /// The key's replicas, in preference order.
-    pub replicas: Vec<Label>,
+    pub replicas: Vec<NodeName>,
     /// The number of replicas that must answer.
     pub needed: usize,
     /// True unless a person typed it.
@@ -371,7 +371,7 @@ pub struct KeyReplicas {
     /// The key.
     pub key: AsText<ShortKey>,
     /// Its replicas, in preference order.
-    pub replicas: Vec<Label>,
+    pub replicas: Vec<NodeName>,
 }
 
 /// A multiple-choice question.
@@ -404,13 +404,13 @@ pub struct Sides {
 pub struct NodeView {
     /// The leader that it knows.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub leader: Option<Label>,
+    pub leader: Option<NodeName>,
     /// The newest term that it knows.
     pub term: u64,
     /// The nodes that it suspects.
-    pub suspects: Vec<Label>,
+    pub suspects: Vec<NodeName>,
     /// The nodes that it believes dead.
-    pub dead: Vec<Label>,
+    pub dead: Vec<NodeName>,
 }
 
 /// Counts of requests, recorded singly or not. A request with its retries counts once.
@@ -548,7 +548,7 @@ pub(crate) fn network_event(faults: &[Fault]) -> RecordedEvent {
 }
 
 /// Returns the event that counts a node's keys, log bytes and hints.
-pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> Label) -> RecordedEvent {
+pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> NodeName) -> RecordedEvent {
     let stats = node.replica().store().stats();
 
     let mut hints: BTreeMap<NodeId, u64> = BTreeMap::new();
@@ -568,7 +568,7 @@ pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> Label) -> Recorded
 }
 
 /// Returns a node's view of the others. `now` is its monotonic time.
-pub fn view_of(node: &Node, now: Time, name_of: impl Fn(NodeId) -> Label) -> NodeView {
+pub fn view_of(node: &Node, now: Time, name_of: impl Fn(NodeId) -> NodeName) -> NodeView {
     let agent = node.agent();
     let names_in = |state: MemberState| {
         let members = agent.membership().states(now).filter(|(.., other)| *other == state);

@@ -1,7 +1,7 @@
 //! The results of cluster operations as plain data. The `command` module renders them as text or
 //! JSON.
 //!
-//! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
+//! Nodes appear by their names. Times are virtual, unless the report comes from live nodes.
 //!
 //! Types that derive `Serialize` define the user-visible JSON, so keep their field names and order
 //! stable.
@@ -49,7 +49,7 @@ use crate::api::{Absence, Error};
 pub struct OpenReport {
     /// True if the directory or disk held no cluster before.
     pub is_new: bool,
-    /// The label of each recovered node, with the number of WAL records that it kept.
+    /// The name of each recovered node, with the number of WAL records that it kept.
     pub recovered: Vec<(String, u64)>,
     /// Notes for the user, such as on a torn write, as complete sentences.
     pub notes: Vec<String>,
@@ -395,7 +395,7 @@ pub struct RingPlan {
     pub is_forced: bool,
     /// The predicted report, with the current epoch. Lost keys are not predicted.
     pub change: RingChangeReport,
-    /// The members before or after the change, sorted by label.
+    /// The members before or after the change, sorted by name.
     pub members: Vec<PlannedMember>,
     /// [`StatsReport::cv`] and [`StatsReport::max_over_mean`] of the current ring.
     pub balance_before: (f64, f64),
@@ -406,7 +406,7 @@ pub struct RingPlan {
 /// The data that one node would send or receive in a planned change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct PlannedTraffic {
-    /// The label of the node.
+    /// The name of the node.
     pub id: String,
     /// The number of keys.
     pub keys: u64,
@@ -417,7 +417,7 @@ pub struct PlannedTraffic {
 /// A member in a plan.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlannedMember {
-    /// The label of the node.
+    /// The name of the node.
     pub id: String,
     /// The node's role in the change.
     pub status: PlannedStatus,
@@ -447,7 +447,7 @@ serde_by_name!(PlannedStatus);
 /// A node as `nodes` lists it.
 #[derive(Clone, Debug)]
 pub struct StatusReport {
-    /// Its label, state, faults and tokens.
+    /// Its name, state, faults and tokens.
     pub node: NodeReport,
     /// The share of the hash space for which it is the primary, from 0 to 1.
     pub primary: f64,
@@ -466,7 +466,7 @@ pub struct RingReport {
     /// A hash of tokens and owners, equal on all nodes of this epoch.
     #[serde(rename = "ring_hash", serialize_with = "fields::hex")]
     pub hash: u64,
-    /// The members, sorted by label.
+    /// The members, sorted by name.
     pub owners: Vec<OwnerReport>,
     /// Every token, ascending.
     #[serde(skip)]
@@ -493,7 +493,7 @@ impl RingReport {
 /// One replica's copy of a key.
 #[derive(Clone, Debug, Serialize)]
 pub struct ReplicaCopy {
-    /// The label of the replica.
+    /// The name of the replica.
     pub node: String,
     /// The state of the copy.
     pub state: CopyState,
@@ -532,7 +532,7 @@ serde_by_name!(CopyState);
 /// A member's share of the ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct OwnerReport {
-    /// The label of the node.
+    /// The name of the node.
     pub id: String,
     /// Its zone, if the cluster has zones.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -590,7 +590,7 @@ pub struct RepairCounts {
 /// The result of cutting a node's power.
 #[derive(Clone, Debug)]
 pub struct PowerLossReport {
-    /// The label of the node.
+    /// The name of the node.
     pub node: String,
     /// The WAL bytes that were not fsynced. Some or all of them are lost.
     pub unsynced_bytes: u64,
@@ -602,7 +602,7 @@ pub struct PowerLossReport {
 /// The result of restarting a node.
 #[derive(Clone, Debug, Serialize)]
 pub struct RestartReport {
-    /// The label of the node.
+    /// The name of the node.
     pub node: String,
     /// The number of records recovered from the WAL.
     pub records: u64,
@@ -644,7 +644,7 @@ pub struct Placement {
 /// The state and load of a node.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeReport {
-    /// The label of the node.
+    /// The name of the node.
     pub id: String,
     /// Its zone, if the cluster has zones.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -684,7 +684,7 @@ pub struct StatsReport {
     pub is_partial: bool,
     /// Copies on nodes that are up.
     pub copies: u64,
-    /// The nodes, sorted by label.
+    /// The nodes, sorted by name.
     pub nodes: Vec<NodeReport>,
     /// The RMS deviation of the loads from 1. A node's load is its copy count divided by its fair
     /// share.

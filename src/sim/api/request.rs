@@ -123,7 +123,7 @@ impl KeyAction {
 pub struct RequestOptions {
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// The coordinator's label; `None` for the first replica that is up.
+    /// The coordinator's name; `None` for the first replica that is up.
     pub via: Option<String>,
     /// The time to live of a put.
     pub ttl: Option<std::time::Duration>,

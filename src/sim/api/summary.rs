@@ -164,7 +164,7 @@ impl RingReport {
             let effective = as_replica.get(&member.id).copied().unwrap_or_default();
             let zone = if has_zones { Some(member.zone.clone()) } else { None };
             OwnerReport {
-                id: member.label.to_string(),
+                id: member.name.to_string(),
                 zone,
                 tokens: member.vnodes,
                 primary,
@@ -174,13 +174,12 @@ impl RingReport {
         let mut owners: Vec<OwnerReport> = owners.collect();
         owners.sort_by(|one, other| one.id.cmp(&other.id));
 
-        let labels: BTreeMap<NodeId, &str> =
-            members.iter().map(|member| (member.id, &*member.label)).collect();
+        let names: BTreeMap<NodeId, &str> =
+            members.iter().map(|member| (member.id, &*member.name)).collect();
         let mut tokens = Vec::new();
         for (token, _) in ring.tokens() {
             let ids = ring.owners(token).as_slice();
-            let replicas =
-                ids.iter().filter_map(|id| labels.get(id)).map(|label| label.to_string());
+            let replicas = ids.iter().filter_map(|id| names.get(id)).map(|name| name.to_string());
             tokens.push(TokenReport { token: token.0, replicas: replicas.collect() });
         }
         RingReport { owners, tokens, epoch, hash: ring.fingerprint() }
@@ -210,7 +209,7 @@ impl Placement {
         Ok(Placement {
             hash: key.token().0,
             token: token.0,
-            replicas: replicas.iter().map(|replica| replica.label.to_string()).collect(),
+            replicas: replicas.iter().map(|replica| replica.name.to_string()).collect(),
             zones,
         })
     }
@@ -227,8 +226,8 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
 }
 
 /// Returns a note if the node runs, but refuses requests.
-pub fn outage_note(label: &str, state: NodeState) -> Option<String> {
-    if state.is_outage() { Some(format!("{label} is running, but {state}")) } else { None }
+pub fn outage_note(name: &str, state: NodeState) -> Option<String> {
+    if state.is_outage() { Some(format!("{name} is running, but {state}")) } else { None }
 }
 
 /// Returns the share of the hash space for which each node is the primary, from 0 to 1.

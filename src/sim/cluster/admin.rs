@@ -22,11 +22,11 @@ impl Cluster {
     #[doc(hidden)]
     pub fn remove_nodes(
         &mut self,
-        labels: &[impl AsRef<str>],
+        names: &[impl AsRef<str>],
         force: bool,
     ) -> Result<RingChangeReport, Error> {
-        let labels = labels.iter().map(|label| label.as_ref().to_owned()).collect();
-        let result = self.run_admin(AdminCommand::RemoveNodes { labels, force })?;
+        let names = names.iter().map(|name| name.as_ref().to_owned()).collect();
+        let result = self.run_admin(AdminCommand::RemoveNodes { names, force })?;
         if let AdminResult::Removed(report) = result {
             Ok(report)
         } else {
@@ -40,8 +40,8 @@ impl Cluster {
     /// # Errors
     /// E136 if the node is up, or a forced removal has given up on it. E101, E102 and others if its
     /// WAL is corrupt or missing, in which case the node stays down.
-    pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
-        let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
+    pub fn restart(&mut self, name: &str) -> Result<RestartReport, Error> {
+        let result = self.run_admin(AdminCommand::Restart { name: name.to_owned() })?;
         if let AdminResult::Restarted(report) = result {
             Ok(report)
         } else {
@@ -88,17 +88,17 @@ impl Cluster {
 
     /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
-    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+    pub fn start_add_node(&mut self, name: &str, weight: f64) -> Result<(), Error> {
         AdminJob::launch(
             self,
-            AdminCommand::AddNode { label: label.to_owned(), weight, zone: None, via: None },
+            AdminCommand::AddNode { name: name.to_owned(), weight, zone: None, via: None },
         )
     }
 
     /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
-    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
+    pub fn start_remove_node(&mut self, name: &str, force: bool) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::RemoveNodes { names: vec![name.to_owned()], force })
     }
 }
 

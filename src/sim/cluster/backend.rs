@@ -98,12 +98,12 @@ impl Cluster {
     #[doc(hidden)]
     pub fn restart_together(
         &mut self,
-        labels: &[String],
+        names: &[String],
         progress: &mut dyn FnMut(u8),
     ) -> Vec<Result<AdminResult, Error>> {
         let mut jobs = Vec::new();
-        for label in labels {
-            let command = AdminCommand::Restart { label: label.clone() };
+        for name in names {
+            let command = AdminCommand::Restart { name: name.clone() };
             jobs.push((self.start_admin(command.clone()), command));
         }
         jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()

@@ -246,7 +246,7 @@ impl ChangeLog {
         if let ChangeOrigin::Operator(Change::Clear(_)) = change.origin {
             self.deliver(
                 change,
-                Err(Error::ClearUnconfirmed { label: world.hosts.label(former_leader) }),
+                Err(Error::ClearUnconfirmed { label: world.hosts.name(former_leader) }),
             );
             return None;
         }
@@ -264,7 +264,7 @@ impl ChangeLog {
         }
         // The former leader need not be silent: it may have been deposed before it began.
         observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
-        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.label(former_leader) }));
+        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.name(former_leader) }));
         None
     }
 
@@ -289,8 +289,8 @@ impl ChangeLog {
     }
 
     /// Finds a node that is about to die, and saves the progress of a change that it leads.
-    pub(super) fn prepare_crash(&mut self, world: &World, label: &str) -> Result<NodeId, Error> {
-        let id = world.hosts.find_running(label)?;
+    pub(super) fn prepare_crash(&mut self, world: &World, name: &str) -> Result<NodeId, Error> {
+        let id = world.hosts.find_running(name)?;
         if let Some((change, machine)) = world.hosts.agent(id).and_then(Agent::change) {
             self.on_abandoned(change, machine.moved().clone(), machine.percent());
         }
@@ -370,7 +370,7 @@ impl ChangeLog {
         for host in world.hosts.values() {
             if host.is_recovering() && !host.is_retiring {
                 let note =
-                    format!("{} serves no reads until the leader has restored it", host.label);
+                    format!("{} serves no reads until the leader has restored it", host.name);
                 report.notes.push(note);
             }
         }
@@ -472,7 +472,7 @@ impl ObservedChange {
     ) -> Result<TransferStats, Error> {
         match outcome {
             ChangeOutcome::Complete(moved) => {
-                outcome::check_confirmed(request, &moved, &|node| world.hosts.label(node))?;
+                outcome::check_confirmed(request, &moved, &|node| world.hosts.name(node))?;
                 Ok(moved)
             }
             ChangeOutcome::Aborted { silent } => Err(aborted(world, self, request, silent)),
@@ -505,7 +505,7 @@ impl ObservedChange {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = world.now.since(self.started);
-            let report = RepairReport::new(moved, |node| world.hosts.label(node), took);
+            let report = RepairReport::new(moved, |node| world.hosts.name(node), took);
             return AdminResult::Repaired(report);
         };
 
@@ -543,7 +543,7 @@ pub(super) fn move_report(
     lost: &[Key],
     started: Time,
 ) -> RingChangeReport {
-    let pairs = PairReport::all(moved, |node| world.hosts.label(node));
+    let pairs = PairReport::all(moved, |node| world.hosts.name(node));
 
     // A recount would miss the keys whose replicas are all down.
     let has_live_replica =
@@ -584,7 +584,7 @@ mod tests {
         await_leader(&mut cluster).unwrap();
         cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
 
-        let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
+        let removal = AdminCommand::RemoveNodes { names: vec!["node1".to_owned()], force: false };
         let mut job = cluster.start_admin(removal).unwrap();
         assert!(job.poll(&mut cluster).is_pending());
         cluster.restart_process("node2").unwrap();
@@ -594,7 +594,7 @@ mod tests {
             panic!("the job has not failed")
         };
         assert!(
-            matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"),
+            matches!(&error, Error::ReceiverNotRestored { label: name } if name == "node2"),
             "{error}"
         );
         cluster.remove_node("node1", false).unwrap();

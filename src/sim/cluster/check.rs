@@ -67,7 +67,7 @@ impl Checkers {
     pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
         let free_slots = MAX_FINDINGS - self.violations.len();
         for violation in violations.into_iter().take(free_slots) {
-            let violation = violation.with_labels(|node| world.hosts.label(node));
+            let violation = violation.with_labels(|node| world.hosts.name(node));
             self.violations.push(violation.happened_at(world.now));
         }
     }

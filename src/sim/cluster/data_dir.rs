@@ -65,7 +65,7 @@ impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
     fn scan(
         &mut self,
-        labels: &[String],
+        names: &[String],
         options: &StoreOptions,
     ) -> Result<ClusterScan, StorageError> {
         let mut scan =
@@ -74,11 +74,11 @@ impl ClusterDir {
         // Replay the log in each node directory that has one.
         let mut without_wal = Vec::new();
         let mut logs = Vec::new();
-        for label in labels {
-            if Wal::exists(&*self.disk(), label)? {
-                logs.push((self.disk_of(label), self.directory.wal_identity(label)));
+        for name in names {
+            if Wal::exists(&*self.disk(), name)? {
+                logs.push((self.disk_of(name), self.directory.wal_identity(name)));
             } else {
-                without_wal.push(label.clone());
+                without_wal.push(name.clone());
             }
         }
 
@@ -96,43 +96,38 @@ impl ClusterDir {
 
         // Whether an incomplete log matters is known only once the newest topology is.
         let mut incomplete = IncompleteWals::default();
-        for (label, result) in opened {
-            if let Err(error) = result.and_then(|(store, state)| scan.add(&label, store, state)) {
-                incomplete.defer(&label, error)?;
+        for (name, result) in opened {
+            if let Err(error) = result.and_then(|(store, state)| scan.add(&name, store, state)) {
+                incomplete.defer(&name, error)?;
             }
         }
 
         scan.choose_voters();
         let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
-        let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+        let members: Vec<&str> = members.iter().map(|member| &*member.name).collect();
         incomplete.refuse_needed(&members)?;
 
         // If no log has a topology, the cluster must be one without nodes.
         if scan.newest.is_none() {
-            if let Some(label) = scan.emptied_log.take()
+            if let Some(name) = scan.emptied_log.take()
                 && self.directory.has_nodes()
             {
-                return Err(StorageError::NothingIntact { label });
+                return Err(StorageError::NothingIntact { label: name });
             }
             directory::expect_empty_cluster(Some(&self.directory), &without_wal)?;
         }
 
         scan.leftovers =
-            labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
+            names.iter().filter(|name| !members.contains(&name.as_str())).cloned().collect();
         // Their files must be closed before they are moved aside.
-        scan.stores.retain(|label, _| members.contains(&label.as_str()));
+        scan.stores.retain(|name, _| members.contains(&name.as_str()));
         Ok(scan)
     }
 }
 
 impl ClusterScan {
     /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
-    fn add(
-        &mut self,
-        label: &str,
-        store: Store,
-        state: RecoveredState,
-    ) -> Result<(), StorageError> {
+    fn add(&mut self, name: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
         self.clock = self.clock.max(state.clock);
         let hard_state = state.ballot.as_deref().and_then(HardState::decode);
@@ -143,7 +138,7 @@ impl ClusterScan {
         let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
             let end = WalState::new(topology.epoch(), &topology.encode(), state.wal.last_sequence);
-            self.closed.check(label, end, state.recovering)?;
+            self.closed.check(name, end, state.recovering)?;
             if let Some(hard_state) = &hard_state
                 && let Some(appointment) = hard_state.appointment_after(topology.epoch())
                 && self.appointment.as_ref().is_none_or(|old| old.epoch() <= appointment.epoch())
@@ -151,7 +146,7 @@ impl ClusterScan {
                 self.appointment = Some(Arc::clone(appointment));
             }
         } else if state.recovering {
-            self.emptied_log = Some(label.to_owned());
+            self.emptied_log = Some(name.to_owned());
         }
 
         if let Some(topology) = topology
@@ -159,10 +154,10 @@ impl ClusterScan {
         {
             self.newest = Some(topology);
         }
-        self.logs.insert(label.to_owned(), state.wal.clone());
+        self.logs.insert(name.to_owned(), state.wal.clone());
         // An empty log may yet be marked as lost, which only the next opening sees.
         if state.wal.records > 0 {
-            self.stores.insert(label.to_owned(), (store, state));
+            self.stores.insert(name.to_owned(), (store, state));
         }
         Ok(())
     }
@@ -203,7 +198,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
         .map_err(|why| cluster.world.hosts.rejected(why))?;
     let mut members = Vec::new();
     for (id, zone) in (1..).zip(cluster.world.config.zones.zones()).take(node_count) {
-        members.push(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes, zone });
+        members.push(Member { id: NodeId(id), name: format!("node{id}").into(), vnodes, zone });
     }
     create_founders(cluster, &members)?;
     hurry_election(cluster);
@@ -215,22 +210,22 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     Ok(cluster.world.dir.directory.set_has_nodes(node_count > 0)?)
 }
 
-/// Restarts the cluster from the node directories `labels`, and waits until it has settled.
+/// Restarts the cluster from the node directories `names`, and waits until it has settled.
 pub(super) fn recover(
     cluster: &mut Cluster,
-    labels: &[String],
+    names: &[String],
     report: &mut OpenReport,
 ) -> Result<(), Error> {
     let mut options = cluster.world.store_options();
     options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
-    let mut scan = cluster.world.dir.scan(labels, &options)?;
+    let mut scan = cluster.world.dir.scan(names, &options)?;
     find_logs(&cluster.world, &scan, report)?;
 
     // The note of the last close must go before any log grows. After a crash, that log would not
     // match the note.
     cluster.world.dir.directory.forget_closed()?;
     let boots =
-        scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
+        scan.stores.iter().filter_map(|(name, (store, _))| Some((name.as_str(), store.boot()?)));
     cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
 
@@ -239,9 +234,9 @@ pub(super) fn recover(
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
     let is_recorded = cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok();
     if has_nodes || is_recorded {
-        for label in &scan.leftovers {
-            if let Err(why) = cluster.world.dir.remove(label) {
-                report.notes.push(files_remain(label, &why));
+        for name in &scan.leftovers {
+            if let Err(why) = cluster.world.dir.remove(name) {
+                report.notes.push(files_remain(name, &why));
             }
         }
     }
@@ -310,13 +305,13 @@ fn resumed_change_notes(cluster: &mut Cluster, topology: &Topology) -> Vec<Strin
     let Some((_, new_members)) = &record.change else { return Vec::new() };
 
     // The nodes that join or leave are on only one of the two rings.
-    let mut labels = Vec::new();
+    let mut names = Vec::new();
     for member in topology.nodes() {
         if old_members.contains(&member) != new_members.contains(&member) {
-            labels.push(member.label);
+            names.push(member.name);
         }
     }
-    let subject = list(&labels);
+    let subject = list(&names);
     let change = if new_members.len() > old_members.len() { "join" } else { "removal" };
     if cluster.world.ring_members() != new_members {
         return vec![format!("the unfinished {change} of {subject} was rolled back")];
@@ -335,24 +330,24 @@ fn resumed_change_notes(cluster: &mut Cluster, topology: &Topology) -> Vec<Strin
 fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
     for member in newest.nodes() {
-        let label = &*member.label;
+        let name = &*member.name;
         let is_joiner = !newest.record().members.contains(&member);
 
         // A member's log holds at least a topology, so an empty log is not the one that it left,
         // unless recovery has just set all of it aside, and recorded that loss.
-        match scan.logs.get(label) {
+        match scan.logs.get(name) {
             Some(log) if log.records > 0 || log.set_aside.is_some() || is_joiner => {
-                report.notes.extend(log.note(label));
-                report.recovered.push((label.to_owned(), log.records));
+                report.notes.extend(log.note(name));
+                report.recovered.push((name.to_owned(), log.records));
             }
             // The old owners still hold all that a joiner may have acknowledged, and it is copied
             // again.
             None if is_joiner
                 && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) =>
             {
-                world.dir.directory.vacate_if_removed(label)?;
+                world.dir.directory.vacate_if_removed(name)?;
             }
-            _ => report.notes.push(world.replace_log(label)?),
+            _ => report.notes.push(world.replace_log(name)?),
         }
     }
     Ok(())
@@ -374,23 +369,23 @@ fn start_recovered(
 
     let marks = Witness::from_text(&cluster.world.dir.directory.read_note(Note::Marks)?);
     for member in newest.nodes() {
-        let label = &*member.label;
+        let name = &*member.name;
         cluster.world.insert_host(&member, &mut cluster.observers);
 
         // Each node checks its own log. It needs no marks of the others, which would take memory
         // for every pair.
         let mut witness = marks.clone();
         witness.retain(|node| node == member.id);
-        let opened = scan.stores.remove(label);
+        let opened = scan.stores.remove(name);
         let config = NodeConfig {
             newest_term: Some(scan.term),
             witness,
             opened,
-            ..cluster.world.node_config(member.id, label)
+            ..cluster.world.node_config(member.id, name)
         };
 
         let recovered = cluster.start_process(config, &mut scan.cache)?;
-        report.notes.extend(recovered.rollback_note(label));
+        report.notes.extend(recovered.rollback_note(name));
         cluster.observers.observe(
             &cluster.world,
             Observation::Recovered { node: member.id, log: &recovered.wal },
@@ -435,7 +430,7 @@ fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<
     match cluster.world.hosts.wal_error(id) {
         Some(StorageError::DiskFull { .. }) => Ok(()),
         Some(failure) => Err(Error::Storage(failure)),
-        None => Err(Error::NodeDown { label: cluster.world.hosts.label(id) }),
+        None => Err(Error::NodeDown { label: cluster.world.hosts.name(id) }),
     }
 }
 

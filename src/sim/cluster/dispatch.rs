@@ -63,7 +63,7 @@ impl Cluster {
                 }
             }
             SimEvent::Reboot { node } => {
-                let restart = AdminCommand::Restart { label: self.world.hosts.label(node) };
+                let restart = AdminCommand::Restart { name: self.world.hosts.name(node) };
                 // An error is expected: the node may have been started or removed meanwhile, and
                 // its disk may fail.
                 drop(self.start_admin(restart));
@@ -81,8 +81,8 @@ impl Cluster {
     /// Kills a node or cuts its power. Returns false if it was down already, or if its files could
     /// not be cut.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
-        let label = self.world.hosts.label(node);
-        if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
+        let name = self.world.hosts.name(node);
+        if power_loss { self.power_loss(&name).is_ok() } else { self.kill(&name).is_ok() }
     }
 
     /// Calls `act` on a node and carries out its outputs. Returns `None` if the node is down.

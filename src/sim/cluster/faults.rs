@@ -7,15 +7,15 @@ use crate::api::{
     DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
 };
 
-/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it
+/// Fault injection. A method that takes a name returns E133 for an unknown node, and E136 if it
 /// needs the node's process and the node is down.
 impl Cluster {
     /// Kills a node's process. WAL records not yet handed to the operating system are lost.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn kill(&mut self, label: &str) -> Result<(), Error> {
-        let id = self.changes.prepare_crash(&self.world, label)?;
+    pub fn kill(&mut self, name: &str) -> Result<(), Error> {
+        let id = self.changes.prepare_crash(&self.world, name)?;
         self.world.crash(id, Crash::Kill, &mut self.observers);
         Ok(())
     }
@@ -26,8 +26,8 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down. A disk error leaves it down, with
     /// partly truncated files.
-    pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
-        self.cut_power(label).map(drop)
+    pub fn power_loss(&mut self, name: &str) -> Result<(), Error> {
+        self.cut_power(name).map(drop)
     }
 
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the
@@ -43,7 +43,7 @@ impl Cluster {
     ) -> Result<(), Error> {
         let sides: Vec<_> = sides
             .iter()
-            .map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect())
+            .map(|side| side.iter().map(|name| name.as_ref().to_owned()).collect())
             .collect();
         self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
     }
@@ -54,31 +54,31 @@ impl Cluster {
     }
 
     /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
-    pub fn slow(&mut self, label: &str, factor: f64) -> Result<(), Error> {
-        self.world.slow(label, factor, &mut self.observers).map(drop)
+    pub fn slow(&mut self, name: &str, factor: f64) -> Result<(), Error> {
+        self.world.slow(name, factor, &mut self.observers).map(drop)
     }
 
     /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0
     /// ends the fault.
-    pub fn skew(&mut self, label: &str, us: i64) -> Result<(), Error> {
-        self.world.skew(label, us, &mut self.observers).map(drop)
+    pub fn skew(&mut self, name: &str, us: i64) -> Result<(), Error> {
+        self.world.skew(name, us, &mut self.observers).map(drop)
     }
 
     /// Sets or clears a node's disk fault. A failed WAL stays stopped until the node restarts.
-    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<(), Error> {
-        self.world.set_disk(label, fault, &mut self.observers).map(drop)
+    pub fn set_disk(&mut self, name: &str, fault: Option<DiskFault>) -> Result<(), Error> {
+        self.world.set_disk(name, fault, &mut self.observers).map(drop)
     }
 
     /// Pauses a node's process. Up to 10,000 messages to it are queued until it resumes. Returns
     /// E136 if it is already paused.
-    pub fn pause(&mut self, label: &str) -> Result<(), Error> {
-        self.world.pause(label, &mut self.observers).map(drop)
+    pub fn pause(&mut self, name: &str) -> Result<(), Error> {
+        self.world.pause(name, &mut self.observers).map(drop)
     }
 
     /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not
     /// paused.
-    pub fn resume(&mut self, label: &str) -> Result<(), Error> {
-        self.resume_node(label).map(drop)
+    pub fn resume(&mut self, name: &str) -> Result<(), Error> {
+        self.resume_node(name).map(drop)
     }
 
     /// Ends the faults in `scope`. Does not restart nodes.
@@ -88,15 +88,15 @@ impl Cluster {
 }
 
 impl FaultInjection for Cluster {
-    fn kill_node(&mut self, label: &str) -> Result<(), Error> {
-        self.kill(label)
+    fn kill_node(&mut self, name: &str) -> Result<(), Error> {
+        self.kill(name)
     }
 
-    fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
-        let id = self.changes.prepare_crash(&self.world, label)?;
+    fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error> {
+        let id = self.changes.prepare_crash(&self.world, name)?;
         let syncs_always = self.world.hosts.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
-        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes, syncs_always })
+        Ok(PowerLossReport { node: name.to_owned(), unsynced_bytes, syncs_always })
     }
 
     fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
@@ -118,8 +118,8 @@ impl FaultInjection for Cluster {
         }
     }
 
-    fn resume_node(&mut self, label: &str) -> Result<FaultReport, Error> {
-        let (report, waiting) = self.world.resume(label, &mut self.observers)?;
+    fn resume_node(&mut self, name: &str) -> Result<FaultReport, Error> {
+        let (report, waiting) = self.world.resume(name, &mut self.observers)?;
         self.observers.expect_gossip();
         for event in waiting {
             self.play(event);
@@ -165,9 +165,9 @@ impl Cluster {
         }
         if scope == HealScope::All {
             let given_up = self.world.hosts.given_up();
-            for label in self.world.hosts.down_nodes() {
-                if !given_up.contains(&label) {
-                    notes.push(format!("{label} is still down; `restart {label}` brings it back"));
+            for name in self.world.hosts.down_nodes() {
+                if !given_up.contains(&name) {
+                    notes.push(format!("{name} is still down; `restart {name}` brings it back"));
                 }
             }
         }

@@ -68,7 +68,7 @@ impl SimHistory {
 
     /// Returns the name of the latest request's coordinator, or else of the node that it asked for.
     fn coordinator_name<'a>(&self, world: &'a World, via: Option<&str>) -> Option<&'a Arc<str>> {
-        let names = world.hosts.labels();
+        let names = world.hosts.names();
         if let Some(node) = self.coordinator
             && let Some(name) = names.get(&node)
         {

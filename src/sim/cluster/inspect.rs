@@ -86,12 +86,12 @@ impl<'a> Inspector<'a> {
         self.world.count()
     }
 
-    /// Returns the nodes with their states, sorted by label.
+    /// Returns the nodes with their states, sorted by name.
     pub fn nodes(&self) -> Vec<NodeReport> {
         self.stats().nodes
     }
 
-    /// Returns the label and the state of each node in a zone, in the order of joining.
+    /// Returns the name and the state of each node in a zone, in the order of joining.
     ///
     /// # Errors
     /// E133 if the zone has no nodes, or the cluster no zones.
@@ -103,7 +103,7 @@ impl<'a> Inspector<'a> {
         let nodes: Vec<_> = members
             .iter()
             .filter(|member| member.zone.name() == zone_name)
-            .map(|member| (member.label.to_string(), self.world.state(member.id)))
+            .map(|member| (member.name.to_string(), self.world.state(member.id)))
             .collect();
         if nodes.is_empty() {
             let known = zone_sizes(&members).into_keys().map(Zone::to_string).collect();
@@ -148,7 +148,7 @@ impl<'a> Inspector<'a> {
         let mut others = Vec::new();
         for (id, agent) in responsive_agents(world) {
             if leader.is_some() && agent.leader() == leader && agent.election().term() == term {
-                known_to.push(world.hosts.label(id));
+                known_to.push(world.hosts.name(id));
             } else {
                 others.push(leader_view(world, id, agent));
             }
@@ -156,18 +156,18 @@ impl<'a> Inspector<'a> {
 
         let mut voters = Vec::new();
         for &voter in &world.topology.record().voters {
-            voters.push(VoterReport { id: world.hosts.label(voter), state: world.state(voter) });
+            voters.push(VoterReport { id: world.hosts.name(voter), state: world.state(voter) });
         }
 
         let members = world.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: leader.map(|id| world.hosts.label(id)),
+            leader: leader.map(|id| world.hosts.name(id)),
             is_ready: leader.is_some_and(|leader| world.hosts.is_ready_to_lead(leader)),
             term,
             epoch: world.topology.epoch(),
             voters,
             critical_zone: critical_zone(world),
-            lost_votes: world.hosts.labels_of(members.filter(|id| world.hosts.has_lost_vote(**id))),
+            lost_votes: world.hosts.names_of(members.filter(|id| world.hosts.has_lost_vote(**id))),
             known_to,
             others,
             absence: if leader.is_none() { Some(no_leader_reason(world)) } else { None },
@@ -182,16 +182,16 @@ impl<'a> Inspector<'a> {
     pub(crate) fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let world = self.world;
         let observers: Vec<_> = match seen_by {
-            Some(label) => vec![find_observer(world, label)?],
+            Some(name) => vec![find_observer(world, name)?],
             None => responsive_agents(world).collect(),
         };
 
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
             for view in agent.view(world.monotonic()) {
-                let member_name = match view.label {
-                    Some(label) => label.to_string(),
-                    None => world.hosts.label(view.node),
+                let member_name = match view.name {
+                    Some(name) => name.to_string(),
+                    None => world.hosts.name(view.node),
                 };
                 let row = MemberViewReport {
                     id: member_name,
@@ -199,7 +199,7 @@ impl<'a> Inspector<'a> {
                     phi: view.phi,
                     incarnation: view.incarnation,
                     epoch: view.epoch,
-                    as_seen_by: world.hosts.label(observer),
+                    as_seen_by: world.hosts.name(observer),
                 };
                 rows.insert((view.node, observer), row);
             }
@@ -218,13 +218,13 @@ impl<'a> Inspector<'a> {
                 if world.faults.is_paused(id) {
                     notes.push(format!(
                         "{} is paused, so its view is not shown",
-                        world.hosts.label(id)
+                        world.hosts.name(id)
                     ));
                 }
             }
         }
         for &(id, _) in &observers {
-            notes.extend(outage_note(&world.hosts.label(id), world.state(id)));
+            notes.extend(outage_note(&world.hosts.name(id), world.state(id)));
         }
 
         Ok(MembersReport {
@@ -278,17 +278,17 @@ impl<'a> Inspector<'a> {
     /// move. O(keys).
     pub fn plan_add_node(
         &self,
-        label: &str,
+        name: &str,
         weight: f64,
         zone: Option<&Zone>,
     ) -> Result<RingPlan, Error> {
-        let member = joiner(self.world, self.changes, label, weight, zone)?;
+        let member = joiner(self.world, self.changes, name, weight, zone)?;
         plan(self.world, &Change::Add(member))
     }
 
     /// Does a dry run of [`remove_nodes`](super::Cluster::remove_nodes) with `force`.
-    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
-        let (_, change) = removal(self.world, self.changes, labels, true)?;
+    pub fn plan_remove_nodes(&self, names: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+        let (_, change) = removal(self.world, self.changes, names, true)?;
         plan(self.world, &change)
     }
 
@@ -297,12 +297,12 @@ impl<'a> Inspector<'a> {
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](super::SessionControl::set_interrupt) ends it.
-    pub fn log_report(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
+    pub fn log_report(&self, name: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
         let world = self.world;
-        let id = world.hosts.find(label)?;
+        let id = world.hosts.find(name)?;
         let Some(host) = world.hosts.get(id) else {
             return Err(Error::UnknownNode {
-                label: label.to_owned(),
+                label: name.to_owned(),
                 known: world.hosts.members(),
             });
         };
@@ -313,7 +313,7 @@ impl<'a> Inspector<'a> {
         let mut follower = WalFollower::default();
         follower.read_each(
             &*world.dir.disk(),
-            &world.dir.directory.wal_identity(&host.label),
+            &world.dir.directory.wal_identity(&host.name),
             usize::MAX,
             &mut |record| {
                 scan.add(record);
@@ -336,7 +336,7 @@ impl<'a> Inspector<'a> {
 
         let written = scan.last_sequence - staged_count;
         Ok(LogReport {
-            node: label.to_owned(),
+            node: name.to_owned(),
             state: world.state(id),
             sync: world.config.sync,
             size: follower.size(),
@@ -360,10 +360,10 @@ impl<'a> Inspector<'a> {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
-        let id = self.world.hosts.find(label)?;
+    pub fn cache_report(&self, name: &str, limit: usize) -> Result<CacheReport, Error> {
+        let id = self.world.hosts.find(name)?;
         let Some(store) = self.world.hosts.store(id) else {
-            return Err(Error::NodeDown { label: label.to_owned() });
+            return Err(Error::NodeDown { label: name.to_owned() });
         };
 
         let describe = |key| {
@@ -374,7 +374,7 @@ impl<'a> Inspector<'a> {
         let newest =
             store.newest_cached(limit.min(MAX_ROWS)).into_iter().filter_map(describe).collect();
         let oldest = store.oldest_cached().and_then(describe);
-        Ok(CacheReport { node: label.to_owned(), stats: store.cache_stats(), newest, oldest })
+        Ok(CacheReport { node: name.to_owned(), stats: store.cache_stats(), newest, oldest })
     }
 
     /// Adds to `report` the replicas that stored the write after it was acknowledged.
@@ -527,7 +527,7 @@ pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
         let tokens = member.map_or(0, |member| member.vnodes);
         let zone = if has_zones { member.map(|member| member.zone.clone()) } else { None };
         let replica = host.process.as_ref().map(|process| process.replica());
-        let report = NodeReport::new(world.hosts.label(id), world.state(id), tokens, replica);
+        let report = NodeReport::new(world.hosts.name(id), world.state(id), tokens, replica);
         (id, NodeReport { zone, faults: world.faults.active_on(id, &world.hosts), ..report })
     });
     StatsReport::new(nodes, stored, world.topology.ring(), world.clients.counts())
@@ -554,13 +554,13 @@ pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String>
 
     let expected_copies = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
     let mut differences_by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (id, label, _) in world.hosts.running() {
+    for (id, name, _) in world.hosts.running() {
         let expected = expected_copies.get(&id).copied().unwrap_or(0);
         let actual = stored.copies.get(&id).copied().unwrap_or(0);
         let noun = if expected.abs_diff(actual) == 1 { "copy" } else { "copies" };
         let difference = match actual.cmp(&expected) {
-            Ordering::Less => format!("{label} lacks {} {noun}", expected - actual),
-            Ordering::Greater => format!("{label} has {} outdated {noun}", actual - expected),
+            Ordering::Less => format!("{name} lacks {} {noun}", expected - actual),
+            Ordering::Greater => format!("{name} has {} outdated {noun}", actual - expected),
             Ordering::Equal => continue,
         };
         differences_by_reason.entry(why_behind(world, id)).or_default().push(difference);
@@ -608,16 +608,16 @@ fn responsive_agents(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
     world.hosts.agents().filter(|(id, _)| !world.faults.is_paused(*id))
 }
 
-fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
-    let id = world.hosts.find_running(label)?;
+fn find_observer<'a>(world: &'a World, name: &str) -> Result<(NodeId, &'a Agent), Error> {
+    let id = world.hosts.find_running(name)?;
     responsive_agents(world)
         .find(|(other, _)| *other == id)
-        .ok_or_else(|| Error::NodePaused { label: label.to_owned() })
+        .ok_or_else(|| Error::NodePaused { label: name.to_owned() })
 }
 
 fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
-    let leader = agent.leader().map(|leader| world.hosts.label(leader));
-    LeaderView { node: world.hosts.label(id), leader, term: agent.election().term() }
+    let leader = agent.leader().map(|leader| world.hosts.name(leader));
+    LeaderView { node: world.hosts.name(id), leader, term: agent.election().term() }
 }
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {

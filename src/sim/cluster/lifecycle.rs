@@ -28,10 +28,10 @@ impl Cluster {
         if !member.zone.is_default() {
             self.world.dir.directory.enable_zones()?;
         }
-        self.world.dir.vacate(&member.label)?;
+        self.world.dir.vacate(&member.name)?;
         self.world.insert_host(member, &mut self.observers);
 
-        let config = NodeConfig { topology, contact, ..self.world.node_config(id, &member.label) };
+        let config = NodeConfig { topology, contact, ..self.world.node_config(id, &member.name) };
         if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
             self.world.hosts.remove(id);
             return Err(match error {
@@ -46,25 +46,22 @@ impl Cluster {
 
     /// Starts the process of a node that is down or whose log has failed. It does not wait for the
     /// node to settle.
-    pub(crate) fn restart_process(
-        &mut self,
-        label: &str,
-    ) -> Result<(NodeId, RestartReport), Error> {
-        let id = self.world.hosts.find(label)?;
+    pub(crate) fn restart_process(&mut self, name: &str) -> Result<(NodeId, RestartReport), Error> {
+        let id = self.world.hosts.find(name)?;
         if self.world.faults.is_paused(id) {
-            return Err(Error::NodePaused { label: label.to_owned() });
+            return Err(Error::NodePaused { label: name.to_owned() });
         }
         let was_down = self.world.hosts.is_down(id);
         if self.world.hosts.wal_error(id).is_some() {
             // A failed log stays stopped for the life of its process, so that process has to end
             // first.
-            self.kill(label)?;
+            self.kill(name)?;
         } else if !was_down {
-            return Err(Error::NodeUp { label: label.to_owned() });
+            return Err(Error::NodeUp { label: name.to_owned() });
         }
 
         let (missing_log_note, recovered) =
-            self.reopen(id, label, was_down).inspect_err(|error| {
+            self.reopen(id, name, was_down).inspect_err(|error| {
                 if !error.is_interrupt() {
                     self.observers
                         .observe(&self.world, Observation::RestartFailed { node: id, error });
@@ -81,20 +78,20 @@ impl Cluster {
 
         let mut notes = self.world.dir.directory.take_notes();
         notes.extend(missing_log_note);
-        notes.extend(log.note(label));
+        notes.extend(log.note(name));
         if self.world.hosts.has_lost_vote(id) {
             notes.push(format!(
-                "{label} has lost synced records, so it neither votes nor serves requests until \
+                "{name} has lost synced records, so it neither votes nor serves requests until \
                  the leader has restored it"
             ));
         }
         if self.world.topology.record().dead.contains(&id) {
             notes.push(format!(
-                "the forced removal of {label} continues, and will lose the keys that only it \
+                "the forced removal of {name} continues, and will lose the keys that only it \
                  holds"
             ));
         }
-        Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
+        Ok((id, RestartReport { node: name.to_owned(), records: log.records, notes }))
     }
 
     /// Starts a node from its log, or from an empty one if that is missing. Returns the note on a
@@ -102,12 +99,12 @@ impl Cluster {
     fn reopen(
         &mut self,
         id: NodeId,
-        label: &str,
+        name: &str,
         was_down: bool,
     ) -> Result<(Option<String>, RecoveredState), Error> {
-        let missing_log_note = self.world.replace_log_if_missing(label)?;
+        let missing_log_note = self.world.replace_log_if_missing(name)?;
 
-        let mut config = self.world.node_config(id, label);
+        let mut config = self.world.node_config(id, name);
         // The operator sees that there is no other node, and says so.
         config.is_alone = self.world.hosts.len() == 1;
         // An interrupted restart must change nothing, so ignore interrupts once a process has been

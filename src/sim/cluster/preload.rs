@@ -103,7 +103,7 @@ fn choose_route(world: &World, key: &Key, min_level: Level) -> Option<RequestOpt
     let level = Level::ALL.into_iter().rfind(|level| level.need(replicas.len()) == acks);
     Some(RequestOptions {
         level,
-        via: Some(world.hosts.label(coordinator)),
+        via: Some(world.hosts.name(coordinator)),
         ..RequestOptions::default()
     })
 }

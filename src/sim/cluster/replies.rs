@@ -151,7 +151,7 @@ fn describe_request(
         operation: request.operation,
         key: request.key.bytes().to_vec(),
         transaction,
-        coordinator: world.hosts.label(coordinator),
+        coordinator: world.hosts.name(coordinator),
         is_orphan: !is_running && !world.faults.is_paused(coordinator),
         phase: trace.phases(id).pop().map(|last| last.phase.name()),
         intents,

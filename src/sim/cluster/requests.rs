@@ -221,8 +221,8 @@ fn choose_coordinator(
     if is_write {
         world.hosts.check_room()?;
     }
-    if let Some(label) = via {
-        return world.hosts.find_coordinator(label);
+    if let Some(name) = via {
+        return world.hosts.find_coordinator(name);
     }
 
     let replicas = world.topology.replicas(key.token()).as_slice();
@@ -246,7 +246,7 @@ fn choose_coordinator(
 
     let missing = replicas
         .iter()
-        .map(|&id| (world.hosts.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)))
+        .map(|&id| (world.hosts.name(id), why_silent(world, id, None).unwrap_or(Absence::Down)))
         .collect();
     let needed = level.need(replicas.len());
     Err(Error::NoQuorum { is_write, needed, reachable: 0, missing })

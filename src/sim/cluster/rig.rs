@@ -36,8 +36,8 @@ impl Rig<'_> {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
-        let id = self.changes.prepare_crash(self.world, label)?;
+    pub fn damage_disk(&mut self, name: &str, damage: DiskCorruption) -> Result<(), Error> {
+        let id = self.changes.prepare_crash(self.world, name)?;
         self.world.damage_disk(id, damage, self.observers)
     }
 
@@ -45,8 +45,8 @@ impl Rig<'_> {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
-        self.world.back_up(label)
+    pub fn back_up(&mut self, name: &str) -> Result<(), Error> {
+        self.world.back_up(name)
     }
 
     /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
@@ -77,14 +77,14 @@ impl Rig<'_> {
     }
 
     /// Injects a disk failure, which lasts until it is healed or replaced by another fault.
-    pub fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error> {
-        self.world.fail_disk(label, failure, self.observers)
+    pub fn fail_disk(&mut self, name: &str, failure: DiskFailure) -> Result<(), Error> {
+        self.world.fail_disk(name, failure, self.observers)
     }
 
     /// Flips a bit in a live record of a running node. Picks only a record in which recovery would
     /// detect the corruption, and does nothing if it finds none.
-    pub fn rot_record(&mut self, label: &str) -> Result<(), Error> {
-        self.world.rot_record(label, self.observers)
+    pub fn rot_record(&mut self, name: &str) -> Result<(), Error> {
+        self.world.rot_record(name, self.observers)
     }
 
     /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory

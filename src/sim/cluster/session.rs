@@ -182,14 +182,14 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
 
     let mut unsynced_names = Vec::new();
     for id in world.hosts.ids_where(|_, _| true) {
-        let label = world.hosts.label(id);
-        let boot = world.dir.boot_id(&label);
+        let name = world.hosts.name(id);
+        let boot = world.dir.boot_id(&name);
         let is_synced = match world.hosts.process_mut(id) {
             Some(process) => process.node.set_sync(policy, boot).is_ok(),
             None => false,
         };
         if !is_synced {
-            unsynced_names.push(label);
+            unsynced_names.push(name);
         }
     }
     if unsynced_names.is_empty() {

@@ -116,7 +116,7 @@ impl<'a> WorldView<'a> {
 impl<'a> WorldView<'a> {
     /// Returns every node that ever existed.
     pub fn all_nodes_ever(&self) -> impl Iterator<Item = NodeId> {
-        self.hosts.labels().keys().copied()
+        self.hosts.names().keys().copied()
     }
 
     /// Returns the number of processes that were started on a host.
@@ -143,9 +143,9 @@ impl<'a> WorldView<'a> {
 
 /// Membership, elections and topologies.
 impl<'a> WorldView<'a> {
-    /// Returns the labels of the ring's members.
-    pub fn ring_labels(&self) -> Vec<&'a str> {
-        self.world.ring_members().iter().map(|member| &*member.label).collect()
+    /// Returns the names of the ring's members.
+    pub fn ring_names(&self) -> Vec<&'a str> {
+        self.world.ring_members().iter().map(|member| &*member.name).collect()
     }
 
     /// Returns how long all views may take to learn that a node has died or returned.

@@ -209,7 +209,7 @@ impl WorkloadState {
             None => Duration::ZERO,
         };
 
-        let via = node.map(|node| world.hosts.label(node));
+        let via = node.map(|node| world.hosts.name(node));
         let options = RequestOptions {
             level: clients.workload.options.level,
             via,
@@ -361,7 +361,7 @@ impl WorkDone {
         let utilisation =
             busy.as_micros() as f64 / world.now.since(self.at).as_micros().max(1) as f64;
         Some(NodeUtilisation {
-            node: host.label.to_string(),
+            node: host.name.to_string(),
             utilisation,
             queue: host.queue.len() as u64,
         })

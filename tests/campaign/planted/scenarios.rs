@@ -18,8 +18,8 @@ fn three(seed: u64, sync: SyncPolicy) -> Cluster {
     cluster
 }
 
-fn via(label: &str) -> RequestOptions {
-    RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() }
+fn via(name: &str) -> RequestOptions {
+    RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() }
 }
 
 fn verdict(mut cluster: Cluster) -> Vec<Violation> {

@@ -31,14 +31,14 @@ impl SeedRun<'_> {
             cluster.start_put(key, &last_value(key), &everywhere)
         })?;
 
-        let labels: Vec<String> = self.labels().collect();
+        let names: Vec<String> = self.names().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
         let sealed = self.cluster.rig().seal_logs().map_err(io::Error::other);
         self.say(
             "stop all nodes, flip a bit in every log, and start them with --recover prefix"
                 .to_owned(),
         );
-        let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
+        let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &names, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         ensure_none(reopened.map_err(failed_recovery)?)?;
 
@@ -140,11 +140,9 @@ struct DamagedLog<'a> {
 
 /// Flips one bit in the log of each node, so that every last value keeps a copy before the damage
 /// of some log.
-fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
-    let mut logs = labels
-        .iter()
-        .map(|label| find_values(disk, label, keys))
-        .collect::<io::Result<Vec<_>>>()?;
+fn flip_bits(disk: &dyn Disk, names: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
+    let mut logs =
+        names.iter().map(|name| find_values(disk, name, keys)).collect::<io::Result<Vec<_>>>()?;
 
     // The logs take turns at giving up their last value, so the surviving copies are spread over
     // the nodes.
@@ -159,9 +157,9 @@ fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io:
         }
     }
 
-    for (name, offset) in logs.into_iter().map(|log| log.damage) {
-        let mut bytes = read(disk, &name)?;
-        let file = disk.open(&name)?;
+    for (path, offset) in logs.into_iter().map(|log| log.damage) {
+        let mut bytes = read(disk, &path)?;
+        let file = disk.open(&path)?;
         bytes[offset] ^= 1;
         file.truncate(offset as u64)?;
         file.append(&bytes[offset..])?;
@@ -174,31 +172,31 @@ fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io:
 /// damage is in its last byte.
 fn find_values<'a>(
     disk: &dyn Disk,
-    label: &str,
+    name: &str,
     keys: &'a BTreeSet<String>,
 ) -> io::Result<DamagedLog<'a>> {
     let mut log = DamagedLog { kept: Vec::new(), damage: LogByte::default() };
-    for name in disk
-        .list(label)?
+    for path in disk
+        .list(name)?
         .iter()
-        .filter(|name| name.ends_with(".wal"))
-        .map(|name| format!("{label}/{name}"))
+        .filter(|path| path.ends_with(".wal"))
+        .map(|path| format!("{name}/{path}"))
     {
-        let bytes = read(disk, &name)?;
+        let bytes = read(disk, &path)?;
         for offset in (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"<last")) {
             if let Some(key) =
                 keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes())))
             {
-                log.kept.push(((name.clone(), offset), key.as_str()));
+                log.kept.push(((path.clone(), offset), key.as_str()));
             }
         }
-        log.damage = (name, bytes.len() - 1);
+        log.damage = (path, bytes.len() - 1);
     }
     Ok(log)
 }
 
-fn read(disk: &dyn Disk, name: &str) -> io::Result<Vec<u8>> {
-    let file = disk.open(name)?;
+fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
+    let file = disk.open(path)?;
     let mut bytes = vec![0; file.size()? as usize];
     file.read_at(0, &mut bytes)?;
     Ok(bytes)

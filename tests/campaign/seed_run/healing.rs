@@ -55,7 +55,7 @@ impl SeedRun<'_> {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
-        if damaged.len() == self.labels().count() {
+        if damaged.len() == self.names().count() {
             // The only node has a damaged log, and may not recover a prefix. Refusing is all that
             // it can do.
             if !damaged.is_empty() && !self.has_lost_ring() {
@@ -88,7 +88,7 @@ impl SeedRun<'_> {
         }
         self.await_background_work(&[])?;
         self.check_history()?;
-        if self.cluster.world_view().ring_labels().is_empty() {
+        if self.cluster.world_view().ring_names().is_empty() {
             // The removal of the last node was still running when the faults ended.
             return self.check();
         }
@@ -155,12 +155,12 @@ impl SeedRun<'_> {
         Ok(())
     }
 
-    pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {
+    pub(super) fn names(&self) -> impl Iterator<Item = String> + use<> {
         self.cluster.inspect().nodes().into_iter().map(|node| node.id)
     }
 
     fn replica_count(&self) -> usize {
-        usize::from(self.plan.config.replicas).min(self.labels().count())
+        usize::from(self.plan.config.replicas).min(self.names().count())
     }
 
     /// Chooses as many nodes as a quorum can do without: first those that are down and the leader,
@@ -202,7 +202,7 @@ impl SeedRun<'_> {
     /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove
     /// them.
     fn go_on_without(&mut self, absent: &[String], outage: LastingFault) -> RunResult {
-        let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
+        let others: Vec<String> = self.names().filter(|name| !absent.contains(name)).collect();
         self.say(format!("the other nodes must now continue without {}", absent.join(" and ")));
         let one_way = |from, to| {
             NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true })
@@ -232,9 +232,9 @@ impl SeedRun<'_> {
         self.remove_or_fail(absent)
     }
 
-    fn kill_all(&mut self, labels: &[String]) {
+    fn kill_all(&mut self, names: &[String]) {
         for node in self.cluster.inspect().nodes() {
-            if labels.contains(&node.id) && node.state != NodeState::Down {
+            if names.contains(&node.id) && node.state != NodeState::Down {
                 self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
             }
         }
@@ -264,7 +264,7 @@ impl SeedRun<'_> {
         };
 
         self.kill_all(&voters);
-        if self.labels().count() == 1 {
+        if self.names().count() == 1 {
             // A node that is alone votes again once it is started.
             for node in voters {
                 self.operate(NemesisOp::Restart(node));
@@ -315,7 +315,7 @@ impl SeedRun<'_> {
     fn remove_by_force(&mut self, dead: &[String]) -> RunResult<Option<Error>> {
         let deadline = self.cluster.now() + TIMEOUT;
         loop {
-            let left: Vec<String> = self.labels().filter(|label| dead.contains(label)).collect();
+            let left: Vec<String> = self.names().filter(|name| dead.contains(name)).collect();
             if left.is_empty() {
                 return Ok(None);
             }
@@ -385,7 +385,7 @@ impl SeedRun<'_> {
         let report =
             self.cluster.add_node("last", 1.0).map_err(|error| failure(&an_error(error)))?;
         let world = self.cluster.world_view();
-        let Some(joiner) = world.ring_members().iter().find(|member| &*member.label == "last")
+        let Some(joiner) = world.ring_members().iter().find(|member| &*member.name == "last")
         else {
             return Err(failure("a ring without that node"));
         };

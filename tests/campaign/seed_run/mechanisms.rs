@@ -18,7 +18,7 @@ impl SeedRun<'_> {
     pub(super) fn rely_on(&mut self, only: Mechanism) -> RunResult {
         self.say("wait for a leader and no hints".to_owned());
         self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
-        if self.cluster.world_view().ring_labels().is_empty() {
+        if self.cluster.world_view().ring_names().is_empty() {
             return Ok(());
         }
 

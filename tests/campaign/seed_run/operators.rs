@@ -30,12 +30,13 @@ impl SeedRun<'_> {
 
     /// Waits until the other nodes have declared these dead, if they are. A forced removal waits
     /// for that, and would often begin only after the plan has ended.
-    pub(super) fn await_detection(&mut self, labels: &[String]) {
+    pub(super) fn await_detection(&mut self, names: &[String]) {
         let deadline = self.cluster.now() + self.cluster.world_view().belief_bound();
         let is_unnoticed = |world: &WorldView| {
-            let mut dead = world.hosts.ids().filter(|id| {
-                world.hosts.is_down(**id) && labels.contains(&world.hosts.label(**id))
-            });
+            let mut dead = world
+                .hosts
+                .ids()
+                .filter(|id| world.hosts.is_down(**id) && names.contains(&world.hosts.name(**id)));
             dead.any(|id| {
                 world
                     .hosts

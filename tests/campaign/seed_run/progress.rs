@@ -82,7 +82,7 @@ impl SeedRun<'_> {
         let has_transactions =
             has_room_for_intents(&self.plan.test_options.limits) && rng.below(4) > 0;
         let is_near_capacity = rng.below(8) == 0;
-        let members = self.labels().collect();
+        let members = self.names().collect();
         let mut load = SteadyLoad {
             rng,
             gap: Duration::ZERO,

@@ -24,7 +24,7 @@ pub(crate) fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Vi
 pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
-    if world.ring_labels().is_empty() {
+    if world.ring_names().is_empty() {
         // The last node has left, so there is nobody to elect.
         return None;
     }
@@ -42,7 +42,7 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
 
     let work = |node: NodeId| {
         work_of(world, node, &present, absent).map(|(found, expected)| {
-            Violation::new(Invariant::Av2, world.hosts.label(node), found, expected)
+            Violation::new(Invariant::Av2, world.hosts.name(node), found, expected)
         })
     };
     present.iter().copied().find_map(work)
@@ -51,7 +51,7 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
 fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
     let members = world.topology.record().members.iter();
     members
-        .filter(|member| !absent.iter().any(|label| **label == *member.label))
+        .filter(|member| !absent.iter().any(|name| **name == *member.name))
         .map(|member| member.id)
         .collect()
 }
@@ -72,7 +72,7 @@ pub(crate) fn stale_replica(
                 }
             };
             let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
-            let subject = format!("{}: its copy of {}", world.hosts.label(node), shown(&key));
+            let subject = format!("{}: its copy of {}", world.hosts.name(node), shown(&key));
             Some(Violation::new(
                 Invariant::Av2,
                 subject,
@@ -105,7 +105,7 @@ pub(crate) fn is_agreed(world: &WorldView) -> bool {
 /// replicas, in every topology that one of them may still use.
 pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
     let is_present = |node: &&NodeId| {
-        !absent.contains(&world.hosts.label(**node)) && !world.hosts.is_down(**node)
+        !absent.contains(&world.hosts.name(**node)) && !world.hosts.is_down(**node)
     };
     let can_elect = |voters: &[NodeId]| {
         voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len()
@@ -144,7 +144,7 @@ pub(crate) fn unfinished_transaction(world: &WorldView) -> Option<Violation> {
     world.hosts.processes().find_map(|(node, process)| {
         let (key, _) = process.replica().store().unfinished().pop_first()?;
         let found = format!("an intent or a record under {}", key.bytes().escape_ascii());
-        Some(Violation::new(Invariant::Av2, world.hosts.label(node), found, "none"))
+        Some(Violation::new(Invariant::Av2, world.hosts.name(node), found, "none"))
     })
 }
 
@@ -246,12 +246,12 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
             Some(version) if version == entry.version => "another value or expiry".to_owned(),
             version => shown_version(version),
         };
-        let subject = format!("{}: its copy of {}", world.hosts.label(*other), shown(&key));
+        let subject = format!("{}: its copy of {}", world.hosts.name(*other), shown(&key));
         Some(Violation::new(
             Invariant::Av2,
             subject,
             found,
-            format!("version {} as on {}", entry.version, world.hosts.label(node)),
+            format!("version {} as on {}", entry.version, world.hosts.name(node)),
         ))
     })
 }

@@ -306,7 +306,7 @@ impl Watcher {
                     let found = format!(
                         "a copy of {} on {}, a former owner",
                         shown(&key),
-                        world.hosts.label(other.id())
+                        world.hosts.name(other.id())
                     );
                     return Some((Invariant::Kv7, found, "it handed over first".to_owned()));
                 }

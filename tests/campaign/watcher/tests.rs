@@ -80,7 +80,7 @@ fn take_findings(watcher: &mut Watcher, world: &WorldView) -> Vec<String> {
     watcher
         .findings
         .drain(..)
-        .map(|finding| finding.with_labels(|node| world.hosts.label(node)).to_string())
+        .map(|finding| finding.with_labels(|node| world.hosts.name(node)).to_string())
         .collect()
 }
 
@@ -500,8 +500,8 @@ fn election_waits_for_incoming_voters() {
     }
 
     let leader = cluster.world_view().ready_leader().unwrap();
-    let label = cluster.world_view().hosts.label(leader);
-    cluster.start_remove_node(&label, false).unwrap();
+    let name = cluster.world_view().hosts.name(leader);
+    cluster.start_remove_node(&name, false).unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
@@ -514,7 +514,7 @@ fn election_waits_for_incoming_voters() {
         .filter(|node| *node != leader)
         .collect::<Vec<_>>();
     for node in &others[..2] {
-        cluster.kill(&cluster.world_view().hosts.label(*node)).unwrap();
+        cluster.kill(&cluster.world_view().hosts.name(*node)).unwrap();
     }
     cluster.advance(ELECTION_BOUND * 3);
 
@@ -526,7 +526,7 @@ fn election_waits_for_incoming_voters() {
     );
     assert_eq!(caught(&cluster), [""; 0]);
 
-    cluster.restart(&cluster.world_view().hosts.label(others[0])).unwrap();
+    cluster.restart(&cluster.world_view().hosts.name(others[0])).unwrap();
     cluster.advance(ELECTION_BOUND * 3);
     assert!(cluster.world_view().ready_leader().is_some());
     assert!(cluster.inspect().ring_change().is_none());

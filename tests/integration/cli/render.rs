@@ -26,7 +26,7 @@ use kvsim_sim::api::{
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
 
-fn labels<T: From<&'static str>>(ids: &'static str) -> Vec<T> {
+fn names<T: From<&'static str>>(ids: &'static str) -> Vec<T> {
     ids.split_whitespace().map(T::from).collect()
 }
 
@@ -37,8 +37,8 @@ fn version() -> Version {
 fn write(key: &[u8]) -> WriteReport {
     WriteReport {
         key: key.to_vec(),
-        replicas: labels("node2 node3 node1"),
-        acks: labels("node3 node2"),
+        replicas: names("node2 node3 node1"),
+        acks: names("node3 node2"),
         late: Vec::new(),
         unreachable: Vec::new(),
         needed: 2,
@@ -55,9 +55,9 @@ fn write(key: &[u8]) -> WriteReport {
 /// Stored by the last of its replicas alone.
 fn without_its_primary() -> WriteReport {
     WriteReport {
-        acks: labels("node1"),
+        acks: names("node1"),
         unreachable: vec![("node2".into(), Absence::Down)],
-        hinted: labels("node2"),
+        hinted: names("node2"),
         needed: 1,
         ..write(b"apple")
     }
@@ -67,8 +67,8 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
     ReadReport {
         key: key.to_vec(),
         value: value.map(Into::into),
-        replicas: labels("node2 node3 node1"),
-        acks: labels("node2 node3"),
+        replicas: names("node2 node3 node1"),
+        acks: names("node2 node3"),
         needed: 2,
         version: value.map(|_| version()),
         expires: None,
@@ -187,8 +187,8 @@ fn leader(leader: Option<&str>) -> LeaderReport {
             voter("node2", NodeState::Down),
             voter("node3", NodeState::Paused),
         ],
-        lost_votes: labels("node5"),
-        known_to: leader.map(|_| labels("node1 node5")).unwrap_or_default(),
+        lost_votes: names("node5"),
+        known_to: leader.map(|_| names("node1 node5")).unwrap_or_default(),
         others: vec![belief(None), belief(Some("node3")), belief(Some("node4"))],
         absence: leader.is_none().then(|| NoLeaderReason::new("node2 and node3 cannot vote")),
     }
@@ -254,14 +254,14 @@ fn event(at: u64, node: Option<&str>, kind: &'static str, detail: &str) -> Event
 }
 
 fn partition(is_one_way: bool) -> Fault {
-    Fault::Partition { sides: vec![labels("node1"), labels("node2 node3")], is_one_way }
+    Fault::Partition { sides: vec![names("node1"), names("node2 node3")], is_one_way }
 }
 
 fn fault(fault: Fault, is_on: bool) -> FaultReport {
     FaultReport {
         fault,
         is_on,
-        bystanders: labels("node4"),
+        bystanders: names("node4"),
         waited: Some(12),
         notes: Vec::new(),
         now: Time(412_999),
@@ -312,7 +312,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         (
             "get",
             Response::Get {
-                read: ReadReport { repaired: labels("node3"), ..read(b"a", Some(b"")) },
+                read: ReadReport { repaired: names("node3"), ..read(b"a", Some(b"")) },
                 quiet: false,
             },
         ),
@@ -355,7 +355,7 @@ fn answers() -> Vec<(&'static str, Response)> {
                 placement: Placement {
                     hash: 0xab,
                     token: u64::MAX,
-                    replicas: labels("node2 node3 node1"),
+                    replicas: names("node2 node3 node1"),
                     zones: Vec::new(),
                 },
                 verbose: true,
@@ -496,7 +496,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
     let put = |key: &[u8]| written(key, b"1");
     let repair = RepairReport {
         pairs: ring_change().pairs,
-        left_out: labels("8083"),
+        left_out: names("8083"),
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
         took: Duration::from_micros(12_345).into(),
     };
@@ -524,7 +524,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         (
             "removenode",
             Response::Admin(AdminResult::Removed(RingChangeReport {
-                nodes: labels("8083"),
+                nodes: names("8083"),
                 pairs: ring_change().pairs,
                 epoch: ring_change().epoch,
                 took: Duration::from_micros(6_512).into(),

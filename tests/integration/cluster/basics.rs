@@ -27,8 +27,8 @@ fn initial_nodes_start_immediately() {
         assert_eq!((cluster.inspect().nodes().len(), cluster.now()), (nodes, Time(0)));
         assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
         assert_sound(&mut cluster);
-        let label = format!("node{}", nodes + 1);
-        cluster.add_node(&label, 1.0).unwrap();
+        let name = format!("node{}", nodes + 1);
+        cluster.add_node(&name, 1.0).unwrap();
         fill(&mut cluster, 10);
         assert_sound(&mut cluster);
     }
@@ -125,8 +125,8 @@ fn bad_input_changes_nothing() {
     assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.get(&[b'k'; 1_025], &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.put(b"k", &vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
-    for label in ["", "../x", "-a", "FORMAT", "lock", &"n".repeat(64)] {
-        assert_eq!(code(cluster.add_node(label, 1.0)), "KV-E132");
+    for name in ["", "../x", "-a", "FORMAT", "lock", &"n".repeat(64)] {
+        assert_eq!(code(cluster.add_node(name, 1.0)), "KV-E132");
     }
     assert_eq!(code(cluster.add_node("A", 1.0)), "KV-E134");
     for weight in [0.0, -1.0, 0.01, 257.0, f64::NAN, f64::INFINITY] {

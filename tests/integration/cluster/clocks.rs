@@ -10,8 +10,8 @@ use super::{at, clear_unknown_to, cluster_of, fill, small};
 
 const HOUR_US: i64 = 3_600_000_000;
 
-fn via(label: &str, level: Level) -> RequestOptions {
-    RequestOptions { via: Some(label.to_owned()), ..at(level) }
+fn via(name: &str, level: Level) -> RequestOptions {
+    RequestOptions { via: Some(name.to_owned()), ..at(level) }
 }
 
 fn value(cluster: &mut Cluster, key: &str) -> Option<String> {
@@ -21,9 +21,9 @@ fn value(cluster: &mut Cluster, key: &str) -> Option<String> {
 
 /// Writes `key` through each node in turn, and reads every write back.
 fn write_through_all(cluster: &mut Cluster, key: &str) {
-    for label in cluster.members().iter().rev() {
-        cluster.put(key.as_bytes(), label.as_bytes(), &via(label, Level::Quorum)).unwrap();
-        assert_eq!(value(cluster, key).as_ref(), Some(label), "{key}");
+    for name in cluster.members().iter().rev() {
+        cluster.put(key.as_bytes(), name.as_bytes(), &via(name, Level::Quorum)).unwrap();
+        assert_eq!(value(cluster, key).as_ref(), Some(name), "{key}");
     }
 }
 
@@ -44,9 +44,9 @@ fn writes_succeed_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.rig().skew_all(0);
     ["key1", "key11", "new"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
-    for label in cluster.members() {
-        cluster.kill(&label).unwrap();
-        cluster.restart(&label).unwrap();
+    for name in cluster.members() {
+        cluster.kill(&name).unwrap();
+        cluster.restart(&name).unwrap();
     }
     cluster.advance(Duration::from_secs(5));
     ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
@@ -116,9 +116,9 @@ fn ttl_survives_restart_with_earlier_clock() {
     put_for(&mut cluster, "before", 20);
     cluster.rig().skew_all(0);
     put_for(&mut cluster, "key1", 60);
-    for label in cluster.members() {
-        cluster.kill(&label).unwrap();
-        cluster.restart(&label).unwrap();
+    for name in cluster.members() {
+        cluster.kill(&name).unwrap();
+        cluster.restart(&name).unwrap();
     }
     assert!(value(&mut cluster, "before").is_some());
 
@@ -188,9 +188,9 @@ fn large_skew_affects_no_other_key() {
     write_through_all(&mut cluster, "apple");
     cluster.heal(HealScope::Clock);
     write_through_all(&mut cluster, "apple");
-    for label in cluster.members() {
+    for name in cluster.members() {
         assert!(
-            cluster.put(b"pear", b"1", &via(&label, Level::All)).unwrap().version.time
+            cluster.put(b"pear", b"1", &via(&name, Level::All)).unwrap().version.time
                 <= cluster.now()
         );
     }

@@ -589,11 +589,11 @@ fn open_detects_missing_log() {
         fill(&mut cluster, 20);
         cluster.close().unwrap();
 
-        for name in gone
+        for (node, file) in gone
             .iter()
-            .flat_map(|label| disk.list(label).unwrap().into_iter().map(move |name| (label, name)))
+            .flat_map(|name| disk.list(name).unwrap().into_iter().map(move |file| (name, file)))
         {
-            disk.remove(&format!("{}/{}", name.0, name.1)).unwrap();
+            disk.remove(&format!("{node}/{file}")).unwrap();
         }
 
         let before = disk.dump();
@@ -633,9 +633,9 @@ fn data_on_full_disks_still_counts() {
     );
 
     disk.set_room(None);
-    for label in ["node1", "node2", "node3"] {
-        cluster.kill(label).unwrap();
-        cluster.restart(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        cluster.kill(name).unwrap();
+        cluster.restart(name).unwrap();
     }
     assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);

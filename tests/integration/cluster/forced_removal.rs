@@ -23,9 +23,9 @@ fn with_replicas(replicas: u8, seed: u64) -> ClusterConfig {
 }
 
 fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
-    let labels: Vec<String> = nodes.iter().map(|node| format!("node{node}")).collect();
-    labels.iter().for_each(|label| cluster.kill(label).unwrap());
-    labels
+    let names: Vec<String> = nodes.iter().map(|node| format!("node{node}")).collect();
+    names.iter().for_each(|name| cluster.kill(name).unwrap());
+    names
 }
 
 /// Keys that only this node holds are lost, and the loss is reported.
@@ -56,7 +56,7 @@ fn forced_removal_completes_despite_restart() {
 /// Runs the forced removal of `node` until a survivor has appointed voters, and no further.
 fn appoint_without(cluster: &mut Cluster, node: &str) {
     let mut job = cluster
-        .start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true })
+        .start_admin(AdminCommand::RemoveNodes { names: vec![node.to_owned()], force: true })
         .unwrap();
     while cluster
         .world_view()
@@ -304,7 +304,7 @@ fn leaver_stays_if_no_other_node_survives() {
 #[test]
 fn node_that_a_change_gave_up_is_not_started_again() {
     let mut cluster = stuck(2, 3, None, &["node2"], Stage::ReadBoth);
-    let removal = AdminCommand::RemoveNodes { labels: vec!["node2".to_owned()], force: true };
+    let removal = AdminCommand::RemoveNodes { names: vec!["node2".to_owned()], force: true };
     let mut job = cluster.start_admin(removal).unwrap();
     while cluster.world_view().topology.stage() == Some(Stage::ReadBoth) {
         assert!(cluster.step());
@@ -332,11 +332,11 @@ fn dead_nodes_are_removed_together() {
     {
         let mut cluster = cluster_of(nodes, with_replicas(of, 5));
         fill(&mut cluster, 80);
-        let labels = killed(&mut cluster, dead);
+        let names = killed(&mut cluster, dead);
         let left = cluster.inspect().count();
 
-        let report = cluster.remove_nodes(&labels, true).unwrap();
-        assert_eq!(report.nodes, labels);
+        let report = cluster.remove_nodes(&names, true).unwrap();
+        assert_eq!(report.nodes, names);
         assert_eq!(
             (report.transferred, report.between_others),
             (report.minimum, Some(0)),
@@ -346,7 +346,7 @@ fn dead_nodes_are_removed_together() {
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
 
         let start = format!("the newest version of {} keys (", 80 - left);
-        let end = format!(") was lost with {}", list(&labels));
+        let end = format!(") was lost with {}", list(&names));
         assert_eq!(
             report.notes.iter().any(|told| told.starts_with(&start) && told.ends_with(&end)),
             left < 80,
@@ -396,31 +396,31 @@ fn error_names_a_whole_lost_majority() {
 fn batch_removal_rejects_invalid_node_sets() {
     let mut cluster = cluster_of(4, with_replicas(3, 3));
     fill(&mut cluster, 20);
-    let mut labels = killed(&mut cluster, &[1, 2]);
+    let mut names = killed(&mut cluster, &[1, 2]);
     let code = |result: Result<_, Error>| result.map(|_: RingChangeReport| ()).unwrap_err().code();
-    assert_eq!(code(cluster.remove_nodes(&labels, false)), "KV-E136");
+    assert_eq!(code(cluster.remove_nodes(&names, false)), "KV-E136");
 
-    labels.push("node3".to_owned());
-    let error = cluster.remove_nodes(&labels, true).unwrap_err();
+    names.push("node3".to_owned());
+    let error = cluster.remove_nodes(&names, true).unwrap_err();
     assert!(error.to_string().contains("node3 is up"), "{error}");
     assert!(
         cluster
             .inspect()
-            .plan_remove_nodes(&labels)
+            .plan_remove_nodes(&names)
             .unwrap_err()
             .to_string()
             .contains("node3 is up")
     );
     assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
 
-    labels.extend(["node4".to_owned()]);
+    names.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
     cluster.kill("node4").unwrap();
-    assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
-    assert_eq!(cluster.inspect().plan_remove_nodes(&labels).unwrap_err().code(), "KV-E136");
+    assert_eq!(code(cluster.remove_nodes(&names, true)), "KV-E136");
+    assert_eq!(cluster.inspect().plan_remove_nodes(&names).unwrap_err().code(), "KV-E136");
 
     cluster.restart("node3").unwrap();
-    assert_eq!(code(cluster.remove_nodes(&labels, true)), "KV-E136");
+    assert_eq!(code(cluster.remove_nodes(&names, true)), "KV-E136");
 
     // The same name twice is one node.
     let report = cluster.remove_nodes(&["node4", "node2", "node1", "node2"], true).unwrap();
@@ -433,12 +433,12 @@ fn batch_removal_rejects_invalid_node_sets() {
 fn plan_matches_forced_removal() {
     let mut cluster = cluster_of(6, with_replicas(3, 8));
     fill(&mut cluster, 100);
-    let labels = killed(&mut cluster, &[2, 5]);
-    let plan = cluster.inspect().plan_remove_nodes(&labels).unwrap();
+    let names = killed(&mut cluster, &[2, 5]);
+    let plan = cluster.inspect().plan_remove_nodes(&names).unwrap();
     assert!(plan.is_forced);
     assert!(!plan.joins);
 
-    let report = cluster.remove_nodes(&labels, true).unwrap();
+    let report = cluster.remove_nodes(&names, true).unwrap();
     let figures = |report: &RingChangeReport| {
         (
             report.moved_keys,
@@ -469,14 +469,14 @@ fn forced_removal_keeps_survivors_newest_versions() {
 
         for step in 0..60 {
             let node = 1 + rng.below(nodes);
-            let label = format!("node{node}");
+            let name = format!("node{node}");
             match rng.below(12) {
                 0 | 1 if down.len() as u64 + 1 < nodes && !down.contains(&node) => {
-                    cluster.kill(&label).unwrap();
+                    cluster.kill(&name).unwrap();
                     down.push(node);
                 }
                 2 if down.contains(&node) => {
-                    cluster.restart(&label).unwrap();
+                    cluster.restart(&name).unwrap();
                     down.retain(|other| *other != node);
                 }
                 _ => {
@@ -498,16 +498,16 @@ fn forced_removal_keeps_survivors_newest_versions() {
         }
 
         down.sort_unstable();
-        let labels: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
+        let names: Vec<String> = down.iter().map(|node| format!("node{node}")).collect();
         let held = cluster.inspect().keys(None).unwrap();
         // The last put of each key that a survivor confirmed; a later one may have reached it after
         // the answer.
-        puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(&node.to_string())));
+        puts.retain(|(_, _, acks)| acks.iter().any(|node| !names.contains(&node.to_string())));
         let newest: BTreeMap<String, u64> =
             puts.into_iter().map(|(key, step, _)| (key, step)).collect();
 
         let report = cluster
-            .remove_nodes(&labels, true)
+            .remove_nodes(&names, true)
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(report.between_others, Some(0), "seed {seed}");
         for key in &held {

@@ -41,15 +41,15 @@ fn scaling_up_and_down_stays_available() {
         let mut clients = TestClients::new(seed, 8, 40, &ALL, too_few);
         clients.run_answers(&mut cluster, 20);
 
-        for label in ["a", "b", "c", "d"] {
-            cluster.start_add_node(label, 1.0).unwrap();
+        for name in ["a", "b", "c", "d"] {
+            cluster.start_add_node(name, 1.0).unwrap();
             change(&mut cluster, &mut clients);
             assert_sound(&mut cluster);
             clients.run_answers(&mut cluster, 200);
         }
 
-        for label in ["a", "c", "b"] {
-            cluster.start_remove_node(label, false).unwrap();
+        for name in ["a", "c", "b"] {
+            cluster.start_remove_node(name, false).unwrap();
             change(&mut cluster, &mut clients);
             assert_sound(&mut cluster);
             clients.run_answers(&mut cluster, 200);

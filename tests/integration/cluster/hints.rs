@@ -15,8 +15,8 @@ fn hints(cluster: &Cluster) -> HintCounts {
     cluster.inspect().metrics().hints
 }
 
-fn via(label: &str) -> RequestOptions {
-    RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() }
+fn via(name: &str) -> RequestOptions {
+    RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() }
 }
 
 /// Three nodes, of which node2 is known to be dead, and five writes that it has missed.
@@ -143,7 +143,7 @@ fn hints_are_delivered_after_partition_heals() {
     let mut cluster = cluster_of(5, small(8));
     cluster.partition(&[vec!["node1", "node2", "node3"], vec!["node4", "node5"]], false).unwrap();
     cluster.advance(NOTICED);
-    let one = |label: &str| RequestOptions { level: Some(Level::One), ..via(label) };
+    let one = |name: &str| RequestOptions { level: Some(Level::One), ..via(name) };
     for key in 0..30 {
         let _ = cluster.put(format!("left{key}").as_bytes(), b"new", &one("node1"));
         let _ = cluster.put(format!("right{key}").as_bytes(), b"new", &one("node4"));

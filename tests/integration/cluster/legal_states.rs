@@ -245,7 +245,7 @@ fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
     let world = cluster.world_view();
     let replicas = world.topology.replicas(Key::new(KEY).unwrap().token());
     let mut quorum: Vec<_> =
-        replicas.as_slice().iter().map(|node| world.hosts.label(*node)).collect();
+        replicas.as_slice().iter().map(|node| world.hosts.name(*node)).collect();
     let survivor = quorum.pop().unwrap();
 
     cluster.partition(&[quorum.clone(), vec![survivor.clone()]], false).unwrap();
@@ -260,16 +260,16 @@ fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
 #[test]
 fn read_may_miss_write_whose_quorum_is_being_removed() {
     let mut cluster = running(5, ClusterConfig::default());
-    let (survivor, labels) = kill_quorum_of_a_write(&mut cluster);
+    let (survivor, names) = kill_quorum_of_a_write(&mut cluster);
 
     let mut removal =
-        cluster.start_admin(AdminCommand::RemoveNodes { labels, force: true }).unwrap();
+        cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
     let deadline = cluster.now() + Duration::from_secs(20);
     // The reads that have missed it before the last commit of the change, and after that.
     let mut missed = [0, 0];
     while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {
         assert!(cluster.now() < deadline);
-        let is_committed = cluster.world_view().ring_labels().len() == 3;
+        let is_committed = cluster.world_view().ring_names().len() == 3;
         let is_miss = |answer: &Result<_, Error>| {
             matches!(
                 answer,
@@ -316,7 +316,7 @@ fn removed_node_is_not_started_again() {
     cluster.kill("node3").unwrap();
     cluster.advance(cluster.world_view().belief_bound());
     cluster.start_remove_node("node3", true).unwrap();
-    play_until(&mut cluster, |world| world.ring_labels().len() == 2);
+    play_until(&mut cluster, |world| world.ring_names().len() == 2);
     cluster.advance(Duration::from_secs(10));
 
     let error = cluster.restart("node3").unwrap_err();

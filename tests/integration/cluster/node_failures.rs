@@ -220,7 +220,7 @@ fn removal_aborts_if_receiver_is_down() {
     fill(&mut cluster, 60);
     cluster.kill("node3").unwrap();
     let error = cluster.remove_node("node5", false).unwrap_err();
-    assert!(matches!(&error, Error::ChangeAborted { label } if label == "node3"), "{error}");
+    assert!(matches!(&error, Error::ChangeAborted { label: name } if name == "node3"), "{error}");
     assert_filled(&mut cluster, 60);
     cluster.restart("node3").unwrap();
     assert_sound(&mut cluster);
@@ -298,7 +298,10 @@ fn rejected_removal_keeps_pending_handoff_data() {
     assert_eq!(holds(&cluster), 20);
 
     let error = cluster.remove_node("node2", true).unwrap_err();
-    assert!(matches!(&error, Error::ReceiverDown { label, .. } if label == "node4"), "{error}");
+    assert!(
+        matches!(&error, Error::ReceiverDown { label: name, .. } if name == "node4"),
+        "{error}"
+    );
     assert_eq!(holds(&cluster), 20, "what nobody else has");
     assert_sound(&mut cluster);
     assert_eq!(cluster.restart("node4").unwrap().notes, Vec::<String>::new());
@@ -384,7 +387,7 @@ fn removal_aborts_if_leaver_dies() {
     }
 
     let error = cluster.session().take_ring_change().unwrap().1.unwrap_err();
-    assert!(matches!(&error, Error::ChangeAborted { label } if label == "node1"), "{error}");
+    assert!(matches!(&error, Error::ChangeAborted { label: name } if name == "node1"), "{error}");
 
     cluster.restart("node1").unwrap();
     cluster.remove_node("node1", false).unwrap();
@@ -402,7 +405,7 @@ fn join_aborts_without_replica_quorum() {
     // Four of the five voters go on; some ranges have lost two of their three replicas.
     let error = cluster.add_node("node7", 1.0).unwrap_err();
     assert!(
-        matches!(&error, Error::ChangeAborted { label } if label == "node5" || label == "node6"),
+        matches!(&error, Error::ChangeAborted { label: name } if name == "node5" || name == "node6"),
         "{error}"
     );
     assert_eq!(cluster.inspect().nodes().len(), 6);
@@ -600,7 +603,10 @@ fn assert_kept(cluster: &mut Cluster, key: &[u8]) {
 fn removal_aborts_if_leaver_is_unreachable() {
     let (mut cluster, key) = stored_at_node2_alone();
     let silent = cluster.remove_node("node2", false).unwrap_err();
-    assert!(matches!(&silent, Error::ChangeAborted { label } if label == "node2"), "{silent:?}");
+    assert!(
+        matches!(&silent, Error::ChangeAborted { label: name } if name == "node2"),
+        "{silent:?}"
+    );
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(5));
     cluster.remove_node("node2", false).unwrap();

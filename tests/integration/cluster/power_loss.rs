@@ -24,8 +24,8 @@ fn may_time_out(error: &Error, _: Level) -> bool {
     error.code() == "KV-E202"
 }
 
-fn state(cluster: &Cluster, label: &str) -> NodeState {
-    cluster.inspect().nodes().into_iter().find(|node| node.id == label).unwrap().state
+fn state(cluster: &Cluster, name: &str) -> NodeState {
+    cluster.inspect().nodes().into_iter().find(|node| node.id == name).unwrap().state
 }
 
 /// node5 cannot be restored without the dead node2. The removal of node2 must not wait for node5 in

@@ -29,7 +29,7 @@ fn three_nodes() -> Cluster {
 /// Returns the first replica of `a`, which a get asks for the value.
 fn first_replica(cluster: &Cluster) -> String {
     let world = cluster.world_view();
-    world.hosts.label(world.topology.replicas(Key::new("a").unwrap().token()).as_slice()[0])
+    world.hosts.name(world.topology.replicas(Key::new("a").unwrap().token()).as_slice()[0])
 }
 
 /// Returns true if all replicas answer a get of `a`.

@@ -95,22 +95,22 @@ fn weighted_ring_changes_copy_the_minimum() {
             cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
         fill(&mut cluster, 300);
 
-        for (label, weight) in [("c", 1.0), ("d", 2.0), ("e", 0.5), ("f", 3.25)] {
-            let report = cluster.add_node(label, weight).unwrap();
+        for (name, weight) in [("c", 1.0), ("d", 2.0), ("e", 0.5), ("f", 3.25)] {
+            let report = cluster.add_node(name, weight).unwrap();
             assert_minimal(&report);
             assert_eq!(u64::from(report.tokens), (64.0 * weight) as u64);
-            assert_eq!(report.copied, held(&cluster, label), "all it holds was copied to it");
+            assert_eq!(report.copied, held(&cluster, name), "all it holds was copied to it");
             assert_eq!(report.moved_keys, report.copied);
-            assert!(report.pairs.iter().all(|pair| pair.to == label));
+            assert!(report.pairs.iter().all(|pair| pair.to == name));
             assert_sound(&mut cluster);
         }
 
-        for label in ["node1", "d", "c", "node2", "f"] {
-            let keys = held(&cluster, label);
-            let report = cluster.remove_node(label, false).unwrap();
+        for name in ["node1", "d", "c", "node2", "f"] {
+            let keys = held(&cluster, name);
+            let report = cluster.remove_node(name, false).unwrap();
             assert_minimal(&report);
             assert_eq!(report.moved_keys, keys);
-            assert!(report.pairs.iter().all(|pair| pair.from == label));
+            assert!(report.pairs.iter().all(|pair| pair.from == name));
             assert_sound(&mut cluster);
         }
 

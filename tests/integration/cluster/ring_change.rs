@@ -76,13 +76,13 @@ impl World {
             ..WalOptions::default()
         };
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 16 };
-        let label = format!("n{}", node.0);
-        self.disk.create_dir(&label).unwrap();
+        let name = format!("n{}", node.0);
+        self.disk.create_dir(&name).unwrap();
         let cache = &mut TopologyCache::default();
         let opened = Replica::open(
             Arc::clone(&self.disk),
             node,
-            &label,
+            &name,
             u64::from(node.0),
             options,
             topology,

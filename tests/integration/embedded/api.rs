@@ -223,10 +223,10 @@ fn duplicate_or_invalid_server_is_not_added() {
     let store = store_with(2);
     assert!(!store.add_server("node2").unwrap());
     assert_eq!(code(store.add_server("NODE2")), "KV-E134");
-    for label in ["", "../x", "-x", "a b", "lock", &"x".repeat(64)] {
-        assert_eq!(code(store.add_server(label)), "KV-E132", "{label}");
-        assert_eq!(code(store.try_add_server(label)), "KV-E132", "{label}");
-        assert!(!store.remove_server(label).unwrap());
+    for name in ["", "../x", "-x", "a b", "lock", &"x".repeat(64)] {
+        assert_eq!(code(store.add_server(name)), "KV-E132", "{name}");
+        assert_eq!(code(store.try_add_server(name)), "KV-E132", "{name}");
+        assert!(!store.remove_server(name).unwrap());
     }
     assert!(!store.remove_server("NODE2").unwrap(), "names are as they are spelled");
     assert_eq!(store.servers(), ["node1", "node2"]);
@@ -293,8 +293,8 @@ fn consistency_level_needs_enough_servers() {
 fn removed_key_stays_removed_at_consistency_one() {
     let store =
         KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     store.set("apple", "red").unwrap();
     assert!(store.remove("apple").unwrap());
@@ -377,11 +377,11 @@ fn weight_scales_vnodes_and_share() {
     let tokens: Vec<u16> = stats.servers.iter().map(|server| server.vnodes).collect();
     assert_eq!(tokens, [150, 450]);
     assert!((0.65..0.85).contains(&stats.servers[1].share), "{stats:?}");
-    for (label, weight, tokens) in [("tiny", 1e-9, 1), ("huge", 1e9, 4_096)] {
-        store.add_weighted_server(label, weight).unwrap();
+    for (name, weight, tokens) in [("tiny", 1e-9, 1), ("huge", 1e9, 4_096)] {
+        store.add_weighted_server(name, weight).unwrap();
         let stats = store.stats();
-        let server = stats.servers.iter().find(|server| server.label == label).unwrap();
-        assert_eq!(server.vnodes, tokens, "{label}");
+        let server = stats.servers.iter().find(|server| server.label == name).unwrap();
+        assert_eq!(server.vnodes, tokens, "{name}");
     }
 }
 

@@ -16,8 +16,8 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// Returns a store in which `text` is `abc`.
 fn store() -> KeyValueStore {
     let store = KeyValueStore::builder().vnodes(4).max_value(8).build().unwrap();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     store.set("text", "abc").unwrap();
     store

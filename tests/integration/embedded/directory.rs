@@ -33,8 +33,8 @@ fn latest_writes_survive_reopen() {
         let reopen =
             || KeyValueStore::builder().directory(directory.path()).sync(policy).build().unwrap();
         let store = reopen();
-        for label in ["node1", "node2", "node3"] {
-            store.add_server(label).unwrap();
+        for name in ["node1", "node2", "node3"] {
+            store.add_server(name).unwrap();
         }
         store.set("apple", "first").unwrap();
         store.set("pear", "first").unwrap();
@@ -136,8 +136,8 @@ fn directory_keeps_vnodes_and_replicas() {
     assert_eq!(code(builder().replicas(3).build()), "KV-E140");
 
     let store = builder().build().unwrap();
-    for label in ["node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     assert_eq!(store.servers_for_key("apple").unwrap().len(), 2);
     assert!(store.stats().servers.iter().all(|server| server.vnodes == 8));
@@ -228,8 +228,8 @@ fn wiped_log_is_refused_until_restored() {
 fn missing_log_is_refused_on_every_open() {
     let directory = tempfile::tempdir().unwrap();
     let store = KeyValueStore::builder().directory(directory.path()).replicas(1).build().unwrap();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     drop(store);
     let log = directory.path().join("node2/00000000000000000001.wal");
@@ -243,8 +243,8 @@ fn missing_log_is_refused_on_every_open() {
 fn recover_prefix_restores_from_replicas() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
 
     store.set_many((0..100).map(|i| (format!("key{i}"), "x"))).unwrap();

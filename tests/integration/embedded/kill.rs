@@ -106,8 +106,8 @@ fn load_and_kill(directory: &Path, round: u64, moment: usize) -> usize {
 
 fn open(directory: &Path) -> KeyValueStore {
     let store = KeyValueStore::builder().directory(directory).build().unwrap();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     store
 }

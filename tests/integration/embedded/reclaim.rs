@@ -7,8 +7,8 @@ use kvsim::{Error, KeyValueStore};
 
 fn store() -> Result<KeyValueStore, Error> {
     let store = KeyValueStore::new();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label)?;
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name)?;
     }
     store.set_many((0..LASTING).map(|i| (format!("user{i}"), "here")))?;
     Ok(store)

@@ -429,8 +429,8 @@ fn store() -> KeyValueStore {
 }
 
 fn with_servers(store: KeyValueStore) -> KeyValueStore {
-    for label in ["node1", "node2", "node3", "node4"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3", "node4"] {
+        store.add_server(name).unwrap();
     }
     store
 }

@@ -17,8 +17,8 @@ const ACCOUNTS: u64 = 5;
 const DIRECTORY: &str = "KVSIM_TEST_BANK_DIRECTORY";
 
 fn with_servers(store: KeyValueStore) -> KeyValueStore {
-    for label in ["node1", "node2", "node3", "node4"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3", "node4"] {
+        store.add_server(name).unwrap();
     }
     store
 }

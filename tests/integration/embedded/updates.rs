@@ -135,8 +135,8 @@ fn update_runs_again_after_a_conflict() {
 fn removes_write_tombstone_at_consistency_one() {
     let store =
         KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
-    for label in ["node1", "node2", "node3"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        store.add_server(name).unwrap();
     }
     let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
 
@@ -153,8 +153,8 @@ fn removes_write_tombstone_at_consistency_one() {
 
 fn store() -> KeyValueStore {
     let store = KeyValueStore::new();
-    for label in ["node1", "node2", "node3", "node4"] {
-        store.add_server(label).unwrap();
+    for name in ["node1", "node2", "node3", "node4"] {
+        store.add_server(name).unwrap();
     }
     store
 }

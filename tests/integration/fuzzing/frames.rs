@@ -72,7 +72,7 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
     if supply.byte() > 200 {
         let listing = |node| PeerAddr {
             node: NodeId(node),
-            label: format!("n{node}"),
+            name: format!("n{node}"),
             address: "[::1]:7001".to_owned(),
             since: Time(5),
         };

@@ -71,7 +71,7 @@ fn gossip(bytes: &[u8]) {
 fn changed_gossip(supply: &mut Supply<'_>) {
     let (mut listener, mut speaker) = (Node::new(1), Node::new(2));
     let Some(mut said) = speaker.speaks().pop() else { return };
-    // Instead of the digest its answer, or the labels that the answer asks for.
+    // Instead of the digest its answer, or the names that the answer asks for.
     for _ in 0..supply.below(3) {
         let Some((_, answer)) = listener.hears(speaker.number, &said).messages.pop() else { break };
         said = answer;
@@ -108,9 +108,9 @@ struct Node {
 impl Node {
     /// A member that knows three more, and their names only if its own number is odd.
     fn new(number: u32) -> Node {
-        let known = (1..=4).map(|node| (NodeId(node), (number % 2 == 1).then(|| label(node))));
+        let known = (1..=4).map(|node| (NodeId(node), (number % 2 == 1).then(|| name(node))));
         let (options, now) = (MembershipOptions::default(), Time::after_start(Duration::SECOND));
-        let mut membership = Membership::new(NodeId(number), label(number), 2, known, options, now);
+        let mut membership = Membership::new(NodeId(number), name(number), 2, known, options, now);
         membership.on_incarnation_durable(3);
         Node { number, membership, now, rng: Rng::from_seed(number.into()) }
     }
@@ -159,13 +159,13 @@ impl Node {
     fn is_read(&self, bytes: &[u8]) {
         assert!(bytes.len() <= MAX_MESSAGE_BYTES);
         let mut reader =
-            Membership::new(NodeId(9), label(9), 1, [], MembershipOptions::default(), self.now);
+            Membership::new(NodeId(9), name(9), 1, [], MembershipOptions::default(), self.now);
         reader.on_gossip(self.now, NodeId(self.number), bytes, &mut MembershipOutbox::default());
         assert_eq!(reader.dropped(), 0, "what a member says cannot be read");
     }
 }
 
-fn label(node: u32) -> Arc<str> {
+fn name(node: u32) -> Arc<str> {
     format!("n{node}").into()
 }
 
@@ -251,7 +251,7 @@ fn nodes(supply: &mut Supply<'_>) -> Vec<NodeId> {
 
 fn members(supply: &mut Supply<'_>) -> Vec<Member> {
     let each = nodes(supply).into_iter();
-    each.map(|id| Member::new(id, label(id.0), supply.one_of(&[3, 1, 8, 200, 0]))).collect()
+    each.map(|id| Member::new(id, name(id.0), supply.one_of(&[3, 1, 8, 200, 0]))).collect()
 }
 
 /// A ballot is read as it was written; what damage makes of it is none, or exactly one.

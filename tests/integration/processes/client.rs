@@ -246,11 +246,11 @@ fn requests_are_routed_to_primary() {
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
 
     let opening = cli::text(&output.stderr);
-    let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
+    let names: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
         opening.starts_with(&format!(
             "Connected to 3 nodes: {}, {} and {} (3 replicas, leader ",
-            labels[0], labels[1], labels[2]
+            names[0], names[1], names[2]
         )),
         "{opening}"
     );
@@ -541,7 +541,7 @@ fn client_shards_over_independent_nodes() {
 fn admin_commands_work_on_live_cluster() {
     let mut world = World::new();
     let nodes = world.cluster(3);
-    let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
+    let names: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).display().to_string();
     std::fs::write(folder.path().join("in.tsv"), "a\t1\nb\t2\nc\t3\n").unwrap();
@@ -556,14 +556,12 @@ fn admin_commands_work_on_live_cluster() {
         "a\t1\nb\t2\nc\t3\n"
     );
 
-    let looks = format!(
-        "stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair",
-        labels[0]
-    );
+    let looks =
+        format!("stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair", names[0]);
     let answers = json(&nodes, &looks, &[]);
     assert_eq!(answers.len(), 7, "{answers:?}");
     assert!(answers[0]["keys"] == 3, "{}", answers[0]);
-    assert!(answers[0]["nodes"][2]["id"] == *labels[2], "{}", answers[0]);
+    assert!(answers[0]["nodes"][2]["id"] == *names[2], "{}", answers[0]);
 
     let listed = &answers[1]["nodes"];
     assert!(listed[0]["state"] == "up", "{listed}");
@@ -576,9 +574,9 @@ fn admin_commands_work_on_live_cluster() {
     assert!(answers[6]["repaired"] == 0, "{}", answers[6]);
     assert!(answers[6]["digests"].is_u64(), "{}", answers[6]);
 
-    let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
+    let removed = &json(&nodes, &format!("removenode {}", names[2]), &[])[0];
     assert!(removed["ok"] == true, "{removed}");
-    assert!(removed["nodes"][0] == *labels[2], "{removed}");
+    assert!(removed["nodes"][0] == *names[2], "{removed}");
     assert!(removed["tokens"] == 128, "{removed}");
     assert!(removed["took_us"].is_u64(), "{removed}");
     assert!(removed["lost_keys"] == 0, "{removed}");
@@ -698,10 +696,10 @@ fn interactive_prompt_works_on_live_nodes() {
 fn rejected_multi_node_commands_change_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
-    let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
+    let names: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
 
     for (leavers, code) in
-        [([&*labels[1], &*labels[2]], "KV-E136"), ([&*labels[1], "nobody"], "KV-E133")]
+        [([&*names[1], &*names[2]], "KV-E136"), ([&*names[1], "nobody"], "KV-E133")]
     {
         let refused = run(&nodes, &format!("removenode {} --force", leavers.join(" ")), &[]);
         assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");

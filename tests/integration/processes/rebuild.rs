@@ -92,12 +92,12 @@ fn directory_marked_as_removed_is_moved_aside() {
     let nodes = world.cluster(2);
     assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
     stop(&mut world, nodes[1]);
-    let (directory, label) = (world.directory(nodes[1].port), nodes[1].port.to_string());
-    fs::write(directory.join(&label).join("REMOVED"), "").unwrap();
+    let (directory, name) = (world.directory(nodes[1].port), nodes[1].port.to_string());
+    fs::write(directory.join(&name).join("REMOVED"), "").unwrap();
     world.start(nodes[1], &["--recover", "prefix"]);
     world.says(nodes[1], "is marked as removed, so it was moved to");
     await_rebuilt(&world, nodes[1], "apple");
-    assert!(directory.join(format!("_ASIDE.{label}.1/00000000000000000001.wal")).exists());
+    assert!(directory.join(format!("_ASIDE.{name}.1/00000000000000000001.wal")).exists());
 }
 
 /// A store would make up logs for the other members, and the node would then call their true logs

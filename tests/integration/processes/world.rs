@@ -213,18 +213,18 @@ impl World {
     }
 
     /// Nodes of these names, which join in this order.
-    pub(crate) fn cluster_of(&mut self, labels: &[&str]) -> Vec<Node> {
+    pub(crate) fn cluster_of(&mut self, names: &[&str]) -> Vec<Node> {
         let mut all: Vec<Node> = Vec::new();
-        for label in labels {
+        for name in names {
             let node = Node::new();
             match all.first().map(|first| first.address()) {
-                None => self.start(node, &["--id", label]),
-                Some(contact) => self.start(node, &["--id", label, "--join", &contact]),
+                None => self.start(node, &["--id", name]),
+                Some(contact) => self.start(node, &["--id", name, "--join", &contact]),
             }
             self.await_ready(node);
             all.push(node);
         }
-        all.iter().for_each(|node| self.await_members(*node, labels.len()));
+        all.iter().for_each(|node| self.await_members(*node, names.len()));
         all
     }
 
@@ -391,10 +391,10 @@ impl World {
     }
 
     /// Takes a node out of the ring.
-    pub(crate) fn remove(&self, through: Node, label: &str) {
-        let path = format!("/members/{label}/remove");
+    pub(crate) fn remove(&self, through: Node, name: &str) {
+        let path = format!("/members/{name}/remove");
         let removed = self.until("the ring is at rest", || done(through, &path));
-        assert_eq!(removed["removed"], label, "{removed}");
+        assert_eq!(removed["removed"], name, "{removed}");
     }
 
     /// Until no change of the ring is under way, as this node knows.

@@ -60,7 +60,7 @@ impl<'a, T> CommitRound<'a, T> {
             // A node is withdrawn after a topology without it is published, so the sender plans
             // with an older one.
             let topology = self.driver.topology.load_full();
-            return Err(if topology.label(to).is_some() {
+            return Err(if topology.name(to).is_some() {
                 Refusal::Stopped
             } else {
                 Refusal::Stale { topology }

@@ -44,12 +44,12 @@ impl Cluster {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let wal = WalOptions { sync: SyncPolicy::Never, ..WalOptions::default() };
         let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 4 };
-        let label = format!("node{}", id.0);
+        let name = format!("node{}", id.0);
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
         let (replica, _) = Replica::open(
             home,
             id,
-            &label,
+            &name,
             1,
             options,
             Arc::clone(&topology),
@@ -58,7 +58,7 @@ impl Cluster {
         .unwrap();
         self.disks.push(disk);
         self.driver.insert(Arc::new(replica));
-        Member::new(id, label, 16)
+        Member::new(id, name, 16)
     }
 
     fn change(&self, change: Change) -> Result<ChangeOutcome, NodeId> {

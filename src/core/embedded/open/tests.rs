@@ -33,14 +33,14 @@ impl Expected {
         done
     }
 
-    fn change(&mut self, store: &KeyValueStore, label: &str, comes: bool) -> bool {
+    fn change(&mut self, store: &KeyValueStore, name: &str, comes: bool) -> bool {
         self.servers[0] = store.servers();
-        self.servers[1] = self.servers[0].iter().filter(|held| *held != label).cloned().collect();
+        self.servers[1] = self.servers[0].iter().filter(|held| *held != name).cloned().collect();
         if comes {
-            self.servers[1].push(label.to_owned());
+            self.servers[1].push(name.to_owned());
             self.servers[1].sort();
         }
-        let done = if comes { store.add_server(label) } else { store.remove_server(label) };
+        let done = if comes { store.add_server(name) } else { store.remove_server(name) };
         if done.is_ok() {
             assert_eq!(store.servers(), self.servers[1]);
             self.servers[0] = self.servers[1].clone();
@@ -101,9 +101,9 @@ fn reopen(disk: Arc<dyn Disk>, sync: SyncPolicy) -> Result<KeyValueStore, Error>
 }
 
 fn reopen_with(disk: Arc<dyn Disk>, options: StoreSettings) -> Result<KeyValueStore, Error> {
-    let labels: Vec<String> =
+    let names: Vec<String> =
         disk.list("").unwrap().iter().map(|name| name.trim_end_matches('/').to_owned()).collect();
-    recover(StoreInner::new(options, disk, None), &labels).map(KeyValueStore::start)
+    recover(StoreInner::new(options, disk, None), &names).map(KeyValueStore::start)
 }
 
 /// Runs the workload with a crash at every `stride`th step, and reopens each resulting `image`.
@@ -176,7 +176,7 @@ fn server_removal_is_crash_atomic() {
     let small = |sync| StoreSettings { segment_bytes: 400, ..options(sync) };
     let set_up = |disk: Arc<dyn Disk>, servers: &[&str]| {
         let store = store_with(disk, small(SyncPolicy::Always));
-        servers.iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+        servers.iter().for_each(|name| assert!(store.add_server(name).unwrap()));
         for turn in 0..3 {
             (0..8).for_each(|key| store.set(format!("key{key}"), format!("value {turn}")).unwrap());
         }
@@ -247,7 +247,7 @@ fn reopen_resolves_join_stuck_on_full_disk() {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
         let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Never);
-        ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+        ["a", "b"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
         (0..20).for_each(|key| store.set(format!("key{key}"), "x").unwrap());
 
         faulty.set_room(Some(room));
@@ -327,7 +327,7 @@ fn clear_data_is_crash_atomic() {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
         let store = store_with(Arc::clone(&faulty) as Arc<dyn Disk>, settings());
-        ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+        ["a", "b"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
         store.set_many((0..8).map(|key| (format!("key{key}"), "x"))).unwrap();
         faulty.crash_at(faulty.steps() + step, CrashEffect::Nothing);
         let is_cleared = store.clear_data().is_ok();
@@ -346,7 +346,7 @@ fn store_for_transaction() -> (KeyValueStore, Arc<FaultyDisk>, MemoryDisk) {
     let memory = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
     let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Always);
-    ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    ["a", "b", "c", "d"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
     store.set_many((0..4).map(|key| (format!("old{key}"), "x"))).unwrap();
     (store, faulty, memory)
 }
@@ -428,7 +428,7 @@ fn reopen_hands_off_foreign_keys() {
     let memory = MemoryDisk::new();
     let two_replicas = || StoreSettings { replicas: 2, ..options(SyncPolicy::Never) };
     let store = store_with(Arc::new(memory.clone()), two_replicas());
-    ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    ["a", "b", "c", "d"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
 
     let inner = store.inner();
@@ -457,8 +457,8 @@ fn reopen_hands_off_foreign_keys() {
     );
     for key in (0..40).map(|number| format!("key{number}")) {
         assert_eq!(store.get(&key).unwrap().as_deref(), Some(&b"new"[..]), "{key}");
-        let holders = store.servers().into_iter().filter(|label| {
-            store.keys_for_server(label).unwrap().contains(&key.clone().into_bytes())
+        let holders = store.servers().into_iter().filter(|name| {
+            store.keys_for_server(name).unwrap().contains(&key.clone().into_bytes())
         });
         let mut owners = store.servers_for_key(&key).unwrap();
         owners.sort();
@@ -470,7 +470,7 @@ fn reopen_hands_off_foreign_keys() {
 fn half_lost() -> MemoryDisk {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
-    ["a", "b", "c"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    ["a", "b", "c"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
     store.set("early", "x").unwrap();
     store.sync().unwrap();
     store.set("late", "x").unwrap();
@@ -488,7 +488,7 @@ fn in_boot(boot: u128) -> StoreSettings {
 
 fn holders(store: &KeyValueStore, key: &str) -> Vec<String> {
     let holds =
-        |label: &String| store.keys_for_server(label).unwrap().contains(&key.as_bytes().to_vec());
+        |name: &String| store.keys_for_server(name).unwrap().contains(&key.as_bytes().to_vec());
     store.servers().into_iter().filter(holds).collect()
 }
 
@@ -537,7 +537,7 @@ fn reopen_completes_interrupted_write() {
     let memory = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
     let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Never);
-    ["a", "b", "c"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    ["a", "b", "c"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
     faulty.crash_at(faulty.steps() + 1, CrashEffect::Nothing);
     assert!(store.set("key", "x").unwrap_err().is_indeterminate());
 
@@ -559,7 +559,7 @@ fn merge_only_after_possible_data_loss() {
     ] {
         let memory = MemoryDisk::new();
         let store = store_on(Arc::new(memory.clone()), sync);
-        ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+        ["a", "b"].iter().for_each(|name| assert!(store.add_server(name).unwrap()));
         store.set("key", "x").unwrap();
 
         let killed = memory.after_kill();
@@ -617,8 +617,8 @@ fn recovery_survives_second_crash() {
 fn store_on_full_disk_is_readable() {
     let filled = MemoryDisk::new();
     let store = store_on(Arc::new(filled.clone()), SyncPolicy::Interval);
-    for label in ["a", "b", "c"] {
-        store.add_server(label).unwrap();
+    for name in ["a", "b", "c"] {
+        store.add_server(name).unwrap();
     }
     store.set("apple", "red").unwrap();
     drop(store);
@@ -714,13 +714,13 @@ fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
         cluster_uid: 1,
         has_zones: false,
     };
-    let (directory, labels) = Directory::on_disk(disk, &fresh)?;
+    let (directory, names) = Directory::on_disk(disk, &fresh)?;
     if directory.is_new {
         directory.finish_creation()?;
     }
     recover(
         StoreInner::new(options(SyncPolicy::Never), Arc::clone(&directory.disk), Some(directory)),
-        &labels,
+        &names,
     )
     .map(KeyValueStore::start)
 }
@@ -813,9 +813,9 @@ fn emptied_directories_count_as_missing_logs() {
     store.add_server("a").unwrap();
     store.add_server("b").unwrap();
     drop(store);
-    for label in ["a", "b"] {
-        disk.remove_dir_all(label).unwrap();
-        disk.create_dir(label).unwrap();
+    for name in ["a", "b"] {
+        disk.remove_dir_all(name).unwrap();
+        disk.create_dir(name).unwrap();
     }
     let error = open_directory(Arc::new(disk)).unwrap_err();
     assert!(matches!(error, Error::Storage(StorageError::AllWalsGone { .. })), "{error}");

@@ -70,8 +70,8 @@ fn open_bank() -> (Machine, KeyValueStore) {
         StoreSettings { vnodes: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
     let machine = Machine::new(settings, MemoryDisk::new());
     let store = machine.open().unwrap().store;
-    for label in ["a", "b", "c", "d"] {
-        store.add_server(label).unwrap();
+    for name in ["a", "b", "c", "d"] {
+        store.add_server(name).unwrap();
     }
     (machine, store)
 }

@@ -62,11 +62,9 @@ impl Model {
                 Ok(Answer::Bool(true))
             }
 
-            Call::AddServer(label) | Call::TryAddServer(label) => {
-                Ok(self.add_server(label, VNODES))
-            }
-            Call::AddDoubleServer(label) => Ok(self.add_server(label, 2 * VNODES)),
-            Call::RemoveServer(label) | Call::TryRemoveServer(label) => self.remove_server(label),
+            Call::AddServer(name) | Call::TryAddServer(name) => Ok(self.add_server(name, VNODES)),
+            Call::AddDoubleServer(name) => Ok(self.add_server(name, 2 * VNODES)),
+            Call::RemoveServer(name) | Call::TryRemoveServer(name) => self.remove_server(name),
             // A clear is a change of the topology, which is synced under every policy.
             Call::Clear => {
                 *self = Model::default();
@@ -193,20 +191,20 @@ impl Model {
         self.replaced.push((key.to_owned(), old));
     }
 
-    fn add_server(&mut self, label: &str, vnodes: u16) -> Answer {
-        let is_new = !self.servers.contains_key(label);
+    fn add_server(&mut self, name: &str, vnodes: u16) -> Answer {
+        let is_new = !self.servers.contains_key(name);
         if is_new {
-            self.servers.insert(label.to_owned(), vnodes);
+            self.servers.insert(name.to_owned(), vnodes);
         }
         Answer::Bool(is_new)
     }
 
-    fn remove_server(&mut self, label: &str) -> Result<Answer, ErrorKind> {
-        let is_last = self.servers.keys().eq([label]);
+    fn remove_server(&mut self, name: &str) -> Result<Answer, ErrorKind> {
+        let is_last = self.servers.keys().eq([name]);
         if is_last && !self.items.is_empty() {
             return Err(ErrorKind::LastServer);
         }
-        Ok(Answer::Bool(self.servers.remove(label).is_some()))
+        Ok(Answer::Bool(self.servers.remove(name).is_some()))
     }
 }
 

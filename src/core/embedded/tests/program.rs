@@ -162,7 +162,7 @@ pub fn steps() -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(point, restart)| Step::Close(point, restart)),
     ];
     // Without servers most calls would only be refused.
-    let joins = vec(label().prop_map(|label| Step::Call(Call::AddServer(label))), 0..6);
+    let joins = vec(name().prop_map(|name| Step::Call(Call::AddServer(name))), 0..6);
     (joins, vec(step, 0..60)).prop_map(|(joins, steps)| [joins, steps].concat())
 }
 
@@ -198,12 +198,12 @@ fn write() -> impl Strategy<Value = Call> {
 
 fn admin() -> impl Strategy<Value = Call> {
     let add = prop_oneof![
-        label().prop_map(Call::AddServer),
-        label().prop_map(Call::TryAddServer),
-        label().prop_map(Call::AddDoubleServer),
+        name().prop_map(Call::AddServer),
+        name().prop_map(Call::TryAddServer),
+        name().prop_map(Call::AddDoubleServer),
     ];
     let remove =
-        prop_oneof![label().prop_map(Call::RemoveServer), label().prop_map(Call::TryRemoveServer)];
+        prop_oneof![name().prop_map(Call::RemoveServer), name().prop_map(Call::TryRemoveServer)];
     let maintain = (1..20_usize, any::<bool>());
     prop_oneof![
         12 => add,
@@ -275,7 +275,7 @@ fn ttl() -> impl Strategy<Value = Option<Days>> {
     option::weighted(0.2, 0..3_u64)
 }
 
-fn label() -> impl Strategy<Value = String> {
+fn name() -> impl Strategy<Value = String> {
     select(&["a", "b", "c", "d", "e"]).prop_map(str::to_owned)
 }
 

@@ -166,8 +166,8 @@ fn only_the_leader_takes_commands() {
     let mut net = Net::new(3, 1);
     net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
-    let add = |label: &str, weight| AdminCommand::AddNode {
-        label: label.to_owned(),
+    let add = |name: &str, weight| AdminCommand::AddNode {
+        name: name.to_owned(),
         weight,
         zone: None,
         via: None,
@@ -221,9 +221,9 @@ fn rpc_carries_no_command_that_needs_a_process() {
     assert!(parse(r#"{"restart":{"label":"a"}}"#).is_none());
 }
 
-fn remove(labels: &[&str], force: bool) -> AdminCommand {
+fn remove(names: &[&str], force: bool) -> AdminCommand {
     AdminCommand::RemoveNodes {
-        labels: labels.iter().map(|label| (*label).to_owned()).collect(),
+        names: names.iter().map(|name| (*name).to_owned()).collect(),
         force,
     }
 }
@@ -396,7 +396,7 @@ fn restore_waits_for_donors_and_voters() {
     let wait = |topology: &Topology, health: [Option<DataHealth>; 3]| {
         let wait = RestoreWait::new(topology, &[NodeId(1)], &|node| health[node.0 as usize - 1]);
         (
-            wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0).collect::<Vec<_>>(),
+            wait.nodes.iter().map(|name| topology.find(name).unwrap().id.0).collect::<Vec<_>>(),
             wait.can_remove,
         )
     };

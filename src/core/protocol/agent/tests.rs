@@ -50,13 +50,13 @@ impl World {
     }
 
     fn start(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        let (label, mut rng) =
+        let (name, mut rng) =
             (Arc::from(format!("node{}", node.0)), Rng::from_seed(self.rng.next_u64()));
         let random = &mut || rng.next_u64();
         let new = DurableState { ballot: Some(HardState::default()), incarnation: 0 };
         let options = AgentOptions::default();
         let agent =
-            Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
+            Agent::new(node, name, new, Arc::clone(topology), None, options, self.now, random);
         self.agents.insert(node, agent);
     }
 
@@ -229,7 +229,7 @@ fn leader_commits_stages_in_order() {
     );
 
     for (node, agent) in world.agents.iter().filter(|(node, _)| **node != leaver) {
-        assert!(agent.adopted().label(leaver).is_none(), "{node:?}");
+        assert!(agent.adopted().name(leaver).is_none(), "{node:?}");
         assert!(agent.change().is_none());
     }
 }
@@ -289,7 +289,7 @@ fn self_removing_leader_announces_result() {
     assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
 
     let told = |(node, agent): (&NodeId, &Agent)| {
-        *node == leader || agent.adopted().label(leader).is_none()
+        *node == leader || agent.adopted().name(leader).is_none()
     };
     assert!(world.agents.iter().all(told), "told before it is over");
     assert!(!world.agents[&leader].election().is_leader());

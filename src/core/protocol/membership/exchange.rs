@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::member::RemoteMember;
 use super::record::{MemberState, MemberUpdate};
-use super::wire::{Gossip, GossipHeader, GossipKind, MAX_LABELS, MAX_UPDATES};
+use super::wire::{Gossip, GossipHeader, GossipKind, MAX_NAMES, MAX_UPDATES};
 use super::{MAX_KNOWN, Membership, MembershipEvent, MembershipOutbox};
 use crate::types::{NodeId, Time};
 
@@ -131,9 +131,9 @@ impl Membership {
 
         self.merge(now, &[gossip.head.sender], out);
         self.merge(now, updates, out);
-        for (node, label) in &gossip.labels {
+        for (node, name) in &gossip.names {
             if let Ok(index) = self.position(*node) {
-                self.members[index].label.get_or_insert_with(|| Arc::from(*label));
+                self.members[index].name.get_or_insert_with(|| Arc::from(*name));
             }
         }
 
@@ -187,7 +187,7 @@ impl Membership {
     }
 
     /// Replies to a `Digest` with the records that its sender lacks, and to an `Answer` with the
-    /// requested labels.
+    /// requested names.
     fn reply(
         &mut self,
         now: Time,
@@ -202,26 +202,26 @@ impl Membership {
                 self.collect_news(now, &head, updates, &mut wants);
                 self.message(GossipKind::Answer)
             }
-            GossipKind::Answer if !wants.is_empty() => self.message(GossipKind::Labels),
-            GossipKind::Answer | GossipKind::Labels => return,
+            GossipKind::Answer if !wants.is_empty() => self.message(GossipKind::Names),
+            GossipKind::Answer | GossipKind::Names => return,
         };
 
-        reply.labels = wants
+        reply.names = wants
             .iter()
             .filter_map(|&node| Some((node, self.name_of(node)?)))
-            .take(MAX_LABELS)
+            .take(MAX_NAMES)
             .collect();
         out.messages.push((head.sender.node, reply.encode(&self.outgoing)));
     }
 
     /// Returns the name of `node`, which may be this node, if it is known.
     fn name_of(&self, node: NodeId) -> Option<&str> {
-        if node == self.me { Some(&self.label) } else { self.member(node)?.label.as_deref() }
+        if node == self.me { Some(&self.name) } else { self.member(node)?.name.as_deref() }
     }
 
     /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of
     /// its sender included. Adds the members that the sender does not know at all to
-    /// `unknown_nodes`, because it needs their labels.
+    /// `unknown_nodes`, because it needs their names.
     fn collect_news(
         &mut self,
         now: Time,
@@ -260,16 +260,16 @@ impl Membership {
         }
     }
 
-    /// Returns a message that covers all ids, and asks for the labels that this node lacks.
+    /// Returns a message that covers all ids, and asks for the names that this node lacks.
     pub(super) fn message(&self, kind: GossipKind) -> Gossip<'_> {
         let sender = MemberUpdate { node: self.me, record: self.own_record, first_hand: false };
         let head = GossipHeader { kind, sender, first: NodeId(0), last: NodeId(u32::MAX) };
         let unnamed =
-            self.members.iter().filter(|member| member.label.is_none() && !member.record.removed);
+            self.members.iter().filter(|member| member.name.is_none() && !member.record.removed);
         Gossip {
             head,
-            labels: Vec::new(),
-            wants: unnamed.map(|member| member.node).take(MAX_LABELS).collect(),
+            names: Vec::new(),
+            wants: unnamed.map(|member| member.node).take(MAX_NAMES).collect(),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::types::{Duration, NodeId, Time};
 #[derive(Clone, Debug)]
 pub struct RemoteMember {
     pub node: NodeId,
-    pub label: Option<Arc<str>>,
+    pub name: Option<Arc<str>>,
     pub record: MemberRecord,
     /// The time at which the observer learned that the member has left or was removed.
     pub ended_at: Time,
@@ -41,7 +41,7 @@ impl RemoteMember {
         let suspicion = Suspicion { since: now, ..Suspicion::default() };
         RemoteMember {
             node,
-            label: None,
+            name: None,
             record,
             ended_at: now,
             arrivals,
@@ -64,7 +64,7 @@ impl RemoteMember {
     pub fn view(&self, now: Time, options: &MembershipOptions) -> MemberView {
         let MemberRecord { state, incarnation, epoch, .. } = self.believed_record();
         let phi = self.phi(now, options);
-        MemberView { node: self.node, label: self.label.clone(), state, phi, incarnation, epoch }
+        MemberView { node: self.node, name: self.name.clone(), state, phi, incarnation, epoch }
     }
 
     /// Returns the member's record as it is gossiped.

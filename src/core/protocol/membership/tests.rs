@@ -29,7 +29,7 @@ fn joiner_discovers_all_members() {
         assert!(world.events(node).any(|event| event == joined(7)), "n{node}");
     }
     assert!(world.events(7).any(|event| event == joined(1)));
-    assert_eq!(world.hosts[&7].membership.view(Time(world.now))[2].label.as_deref(), Some("n3"));
+    assert_eq!(world.hosts[&7].membership.view(Time(world.now))[2].name.as_deref(), Some("n3"));
 }
 
 /// Checks that all nodes detect a crash within the bound (MEM-1), and that no live node is declared

@@ -2,23 +2,23 @@
 //! postcard.
 //!
 //! The whole message is checked before any of it is used: size, version, checksum, counts, order,
-//! labels, and that no bytes are left over. Decoding puts the updates into a list that the caller
+//! names, and that no bytes are left over. Decoding puts the updates into a list that the caller
 //! reuses.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::MemberUpdate;
-use crate::types::{MAX_NODES, NodeId, check_label};
+use crate::types::{MAX_NODES, NodeId, check_name};
 
 /// The maximum number of updates in one message. The rest wait for the next round.
 pub const MAX_UPDATES: usize = MAX_NODES;
-/// The maximum number of labels that one message carries or asks for. Each node needs each label
+/// The maximum number of names that one message carries or asks for. Each node needs each name
 /// only once.
-pub const MAX_LABELS: usize = 128;
-/// The size of the longest message, in bytes: all updates and labels, with every number at its
+pub const MAX_NAMES: usize = 128;
+/// The size of the longest message, in bytes: all updates and names, with every number at its
 /// longest.
-pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_LABELS * (5 + 64 + 5);
+pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_NAMES * (5 + 64 + 5);
 
 const VERSION: u8 = 1;
 /// The size of version and checksum, in bytes.
@@ -30,11 +30,11 @@ pub enum GossipKind {
     /// From every node each round, to one member and to new suspects: the sender's records for a
     /// range of ids. If it is lost, the next round repeats it.
     Digest,
-    /// The reply to a digest: newer records, and the labels that its sender lacks. If it is lost, a
+    /// The reply to a digest: newer records, and the names that its sender lacks. If it is lost, a
     /// later exchange repeats them.
     Answer,
-    /// The reply to an `Answer` that asks for labels. If it is lost, the next message asks again.
-    Labels,
+    /// The reply to an `Answer` that asks for names. If it is lost, the next message asks again.
+    Names,
 }
 
 /// The fixed part of a message.
@@ -53,8 +53,8 @@ pub struct GossipHeader {
 #[derive(PartialEq, Eq, Debug)]
 pub struct Gossip<'a> {
     pub head: GossipHeader,
-    pub labels: Vec<(NodeId, &'a str)>,
-    /// The members whose labels the sender lacks.
+    pub names: Vec<(NodeId, &'a str)>,
+    /// The members whose names the sender lacks.
     pub wants: Vec<NodeId>,
 }
 
@@ -71,13 +71,13 @@ impl<'a> Gossip<'a> {
     /// Encodes the message with `updates`.
     pub fn encode(&self, updates: &[MemberUpdate]) -> Vec<u8> {
         let mut bytes =
-            Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
+            Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.names.len() * 24);
         bytes.push(VERSION);
         // Leave space for the checksum, which is filled in below.
         bytes.resize(PREFIX, 0);
 
         let mut bytes =
-            postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes)
+            postcard::to_extend(&(&self.head, updates, &self.names, &self.wants), bytes)
                 .expect("numbers, names and lists always encode into a vector");
 
         let checksum = xxh3_64(&bytes[PREFIX..]).to_le_bytes();
@@ -93,17 +93,17 @@ impl<'a> Gossip<'a> {
         updates: &mut Vec<MemberUpdate>,
     ) -> Result<Gossip<'a>, InvalidGossip> {
         let mut rest = checked_body(bytes)?;
-        let mut gossip = Gossip { head: take(&mut rest)?, labels: Vec::new(), wants: Vec::new() };
+        let mut gossip = Gossip { head: take(&mut rest)?, names: Vec::new(), wants: Vec::new() };
         take_list(&mut rest, MAX_UPDATES, updates)?;
-        take_list(&mut rest, MAX_LABELS, &mut gossip.labels)?;
-        take_list(&mut rest, MAX_LABELS, &mut gossip.wants)?;
+        take_list(&mut rest, MAX_NAMES, &mut gossip.names)?;
+        take_list(&mut rest, MAX_NAMES, &mut gossip.wants)?;
 
         let covered = gossip.head.first..=gossip.head.last;
         let is_valid = rest.is_empty()
             && gossip.head.sender.node == from
             && updates.is_sorted_by(|one, next| one.node < next.node)
             && updates.iter().all(|update| covered.contains(&update.node) && update.node != from)
-            && gossip.labels.iter().all(|(_, label)| check_label(label).is_ok());
+            && gossip.names.iter().all(|(_, name)| check_name(name).is_ok());
         if is_valid { Ok(gossip) } else { Err(InvalidGossip::Content) }
     }
 }

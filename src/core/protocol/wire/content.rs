@@ -8,7 +8,7 @@ use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::{Reply, Request};
 use crate::ring::topology::MAX_VOTERS;
-use crate::types::{Limits, MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_label};
+use crate::types::{Limits, MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_name};
 
 /// The addresses of the nodes: at most [`MAX_NODES`], ascending by node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -19,8 +19,9 @@ pub struct PeerList(pub Vec<PeerAddr>);
 pub struct PeerAddr {
     /// The node's id.
     pub node: NodeId,
-    /// The node's name: see [`check_label`].
-    pub label: String,
+    /// The node's name: see [`check_name`].
+    #[serde(rename = "label")]
+    pub name: String,
     /// The address that it listens on, in 1 to [`MAX_ADDRESS_BYTES`] bytes. It is not parsed here.
     pub address: String,
     /// When the node started listening there, by its own clock. The latest address wins.
@@ -64,13 +65,13 @@ impl FrameContent for Envelope {
 
 impl FrameContent for PeerList {
     const KIND: u8 = 2;
-    /// A full list in which every number, label and address is as long as it can be.
+    /// A full list in which every number, name and address is as long as it can be.
     const MAX_BYTES: usize = 2 + MAX_NODES * (5 + 1 + 63 + 2 + MAX_ADDRESS_BYTES + 10);
 
     fn is_valid(&self) -> bool {
         self.0.len() <= MAX_NODES
             && self.0.is_sorted_by(|one, next| one.node < next.node)
-            && self.0.iter().all(|peer| check_label(&peer.label).is_ok())
+            && self.0.iter().all(|peer| check_name(&peer.name).is_ok())
             && self.0.iter().all(|peer| (1..=MAX_ADDRESS_BYTES).contains(&peer.address.len()))
     }
 }

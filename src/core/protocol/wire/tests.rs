@@ -312,7 +312,7 @@ fn invalid_messages_fail_encode_and_decode() {
     let books = [
         vec![listing(2), listing(1)],
         vec![listing(1), listing(1)],
-        vec![PeerAddr { label: "-".to_owned(), ..listing(1) }],
+        vec![PeerAddr { name: "-".to_owned(), ..listing(1) }],
         vec![PeerAddr { address: String::new(), ..listing(1) }],
         vec![PeerAddr { address: long, ..listing(1) }],
         (0..=MAX_NODES).map(listing).collect(),

@@ -12,13 +12,13 @@ use crate::types::Time;
 
 const STAGES: [Stage; 4] = [Stage::Fencing, Stage::Copying, Stage::ReadBoth, Stage::Retiring];
 
-fn member(id: u32, label: &str, vnodes: u16) -> Member {
-    Member::new(NodeId(id), label, vnodes)
+fn member(id: u32, name: &str, vnodes: u16) -> Member {
+    Member::new(NodeId(id), name, vnodes)
 }
 
 /// Members 1 to `nodes`, called `a`, `b` and so on.
 fn members(nodes: u32) -> Vec<Member> {
-    (1..=nodes).zip(["a", "b", "c", "d", "e"]).map(|(id, label)| member(id, label, 3)).collect()
+    (1..=nodes).zip(["a", "b", "c", "d", "e"]).map(|(id, name)| member(id, name, 3)).collect()
 }
 
 fn record(
@@ -233,12 +233,12 @@ fn nodes_include_both_rings() {
         topology(2, members(3), Some((Stage::Copying, vec![member(7, "X", 5), member(2, "b", 6)])));
     let ids: Vec<_> = swapping.nodes().iter().map(|node| (node.id.0, node.vnodes)).collect();
     assert_eq!(ids, [(1, 3), (2, 3), (3, 3), (7, 5)]);
-    assert_eq!(swapping.find("x"), Some(&member(7, "X", 5)), "labels are found in any case");
+    assert_eq!(swapping.find("x"), Some(&member(7, "X", 5)), "names are found in any case");
     assert_eq!(swapping.find("A"), Some(&member(1, "a", 3)));
     assert_eq!(swapping.find("y"), None);
-    assert_eq!(swapping.label(NodeId(7)).map(|label| &**label), Some("X"));
-    assert_eq!(swapping.label(NodeId(3)).map(|label| &**label), Some("c"));
-    assert_eq!(swapping.label(NodeId(4)), None);
+    assert_eq!(swapping.name(NodeId(7)).map(|name| &**name), Some("X"));
+    assert_eq!(swapping.name(NodeId(3)).map(|name| &**name), Some("c"));
+    assert_eq!(swapping.name(NodeId(4)), None);
 }
 
 #[test]
@@ -277,11 +277,11 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
                 (time, coordinator, counter),
                 voters,
             )| {
-                let labels = ["node-1", "A", "b.2", "C_c", "0", "x1234567890"];
+                let names = ["node-1", "A", "b.2", "C_c", "0", "x1234567890"];
                 let named = |drawn: Vec<Option<u16>>| -> Vec<Member> {
-                    let numbered = drawn.into_iter().zip(labels).zip([0, 1, 2, 5, 9, 15]);
+                    let numbered = drawn.into_iter().zip(names).zip([0, 1, 2, 5, 9, 15]);
                     numbered
-                        .filter_map(|((vnodes, label), id)| Some(member(id, label, vnodes?)))
+                        .filter_map(|((vnodes, name), id)| Some(member(id, name, vnodes?)))
                         .collect()
                 };
                 let (members, change) =
@@ -438,7 +438,7 @@ fn decode_enforces_limits() {
         ("a member twice", of(vec![member(1, "a", 1), member(1, "a", 1)])),
         ("a number twice", of(vec![member(1, "a", 1), member(1, "b", 1)])),
         ("numbers out of order", of(vec![member(2, "a", 1), member(1, "b", 1)])),
-        ("a label twice", of(vec![member(1, "a", 1), member(2, "a", 1)])),
+        ("a name twice", of(vec![member(1, "a", 1), member(2, "a", 1)])),
         ("a case twin", of(vec![member(1, "a", 1), member(2, "A", 1)])),
         ("too many voters", TopologyRecord { voters: (1..=6).map(NodeId).collect(), ..base() }),
         ("a voter twice", TopologyRecord { voters: vec![NodeId(1), NodeId(1)], ..base() }),
@@ -452,8 +452,8 @@ fn decode_enforces_limits() {
         ("a dead node twice", dead(&[2, 2])),
         ("a path", of(vec![member(1, "../x", 1)])),
         ("a bad member to come", during(vec![], vec![member(1, "", 1)])),
-        ("a label of two numbers", during(members(1), vec![member(5, "a", 3)])),
-        ("a number of two labels", during(members(1), vec![member(1, "A", 3)])),
+        ("a name of two numbers", during(members(1), vec![member(5, "a", 3)])),
+        ("a number of two names", during(members(1), vec![member(1, "A", 3)])),
     ];
     for (what, record) in broken {
         assert_eq!(TopologyRecord::decode(&record.encode()), None, "took {what}");

@@ -1,7 +1,7 @@
 //! Removes a node's directory, or moves it aside.
 //!
 //! Recovery relies on the files it finds, which an operator may have mixed up. So instead of
-//! deleting a node's directory, it renames it to `_ASIDE.<label>.<number>` and tells the user.
+//! deleting a node's directory, it renames it to `_ASIDE.<name>.<number>` and tells the user.
 //! kvsim never loads or removes such a directory. A new node does the same with an existing
 //! directory of its name.
 
@@ -24,20 +24,20 @@ impl Directory {
     ///
     /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one
     /// with a foreign file.
-    pub fn remove_node(&self, label: &str) -> Result<(), StorageError> {
+    pub fn remove_node(&self, name: &str) -> Result<(), StorageError> {
         // After recovery, deleting is safe: the caller ran this node and saw it leave.
         let is_recovered = lock(&self.aside).is_recovered;
-        if is_recovered && !self.has_foreign_files(label) {
-            return Wal::remove(&*self.disk, label);
+        if is_recovered && !self.has_foreign_files(name) {
+            return Wal::remove(&*self.disk, name);
         }
-        self.vacate(label)?;
+        self.vacate(name)?;
         Ok(())
     }
 
     /// Moves aside a directory that belongs to no member, and adds a notice. Returns `true` if it
     /// existed.
-    pub fn vacate(&self, label: &str) -> Result<bool, StorageError> {
-        self.move_with_note(label, "belongs to no member")
+    pub fn vacate(&self, name: &str) -> Result<bool, StorageError> {
+        self.move_with_note(name, "belongs to no member")
     }
 
     /// Moves a member's directory aside if it is marked as removed, so that a new WAL can begin
@@ -45,9 +45,9 @@ impl Directory {
     ///
     /// The marker alone does not justify deleting: it names no cluster, and anyone could have
     /// created it.
-    pub fn vacate_if_removed(&self, label: &str) -> Result<(), StorageError> {
-        if Wal::is_removed(&*self.disk, label)? {
-            self.move_with_note(label, "is marked as removed")?;
+    pub fn vacate_if_removed(&self, name: &str) -> Result<(), StorageError> {
+        if Wal::is_removed(&*self.disk, name)? {
+            self.move_with_note(name, "is marked as removed")?;
         }
         Ok(())
     }
@@ -69,17 +69,17 @@ impl Directory {
         std::mem::take(&mut lock(&self.aside).notes)
     }
 
-    fn has_foreign_files(&self, label: &str) -> bool {
-        let Ok(files) = self.disk.list(label) else { return false };
+    fn has_foreign_files(&self, name: &str) -> bool {
+        let Ok(files) = self.disk.list(name) else { return false };
         files.iter().any(|file| FileName::parse(file).is_none())
     }
 
-    /// Moves the directory `label` aside, and adds a notice that says `why`. Returns `true` if it
+    /// Moves the directory `name` aside, and adds a notice that says `why`. Returns `true` if it
     /// existed.
-    fn move_with_note(&self, label: &str, why: &str) -> Result<bool, StorageError> {
+    fn move_with_note(&self, name: &str, why: &str) -> Result<bool, StorageError> {
         // The disk resolves the name, because some file systems ignore case.
-        let listing = if_found(self.disk.list(label))
-            .map_err(|error| StorageError::reading(label, 0, &error))?;
+        let listing = if_found(self.disk.list(name))
+            .map_err(|error| StorageError::reading(name, 0, &error))?;
         if listing.is_none() {
             return Ok(false);
         }
@@ -87,18 +87,18 @@ impl Directory {
         // An undo replays the session on a copy of the files, and the first run already saved the
         // original.
         let exists = |entry: &str| {
-            self.disk.contains(entry).map_err(|error| StorageError::reading(label, 0, &error))
+            self.disk.contains(entry).map_err(|error| StorageError::reading(name, 0, &error))
         };
-        let first_aside = format!("{}/", aside_name(label, 1));
+        let first_aside = format!("{}/", aside_name(name, 1));
         let is_already_saved = exists(rewrite::BEGUN)? && exists(&first_aside)?;
-        if is_already_saved && !self.has_foreign_files(label) {
-            Wal::remove(&*self.disk, label)?;
+        if is_already_saved && !self.has_foreign_files(name) {
+            Wal::remove(&*self.disk, name)?;
             return Ok(true);
         }
 
-        let new_path = self.move_aside(label)?;
+        let new_path = self.move_aside(name)?;
         let note = format!(
-            "the directory {label} {why}, so it was moved to {new_path}; delete it if you do not \
+            "the directory {name} {why}, so it was moved to {new_path}; delete it if you do not \
              need it"
         );
         lock(&self.aside).notes.push(note);
@@ -106,28 +106,27 @@ impl Directory {
     }
 
     /// Moves a node's directory aside, atomically and durably. Returns the new path for display.
-    fn move_aside(&self, label: &str) -> Result<String, StorageError> {
-        let entries =
-            self.disk.list("").map_err(|error| StorageError::reading(label, 0, &error))?;
+    fn move_aside(&self, name: &str) -> Result<String, StorageError> {
+        let entries = self.disk.list("").map_err(|error| StorageError::reading(name, 0, &error))?;
         // Some file systems ignore case.
         let is_free = |candidate: &String| {
             !entries.iter().any(|entry| entry.trim_end_matches('/').eq_ignore_ascii_case(candidate))
         };
-        let mut candidates = (1..).map(|number| aside_name(label, number));
+        let mut candidates = (1..).map(|number| aside_name(name, number));
         let aside = candidates.find(is_free).expect("the candidates never end");
 
         self.update(&aside, |disk| {
-            disk.sync_dir(label)?;
-            disk.rename(label, &aside)?;
+            disk.sync_dir(name)?;
+            disk.rename(name, &aside)?;
             disk.sync_dir("")
         })?;
         Ok(display_path(&self.path.join(aside)))
     }
 }
 
-fn aside_name(label: &str, number: u64) -> String {
-    format!("{PREFIX}{label}.{number}")
+fn aside_name(name: &str, number: u64) -> String {
+    format!("{PREFIX}{name}.{number}")
 }
 
-/// The name prefix of a directory that was moved aside. Labels cannot start with `_`.
+/// The name prefix of a directory that was moved aside. Names cannot start with `_`.
 pub(super) const PREFIX: &str = "_ASIDE.";

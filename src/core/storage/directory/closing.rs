@@ -53,22 +53,22 @@ impl ClosedWals {
         !self.wals.is_empty()
     }
 
-    /// Fails with E105 if the WAL of `label` has gained records since shutdown.
+    /// Fails with E105 if the WAL of `name` has gained records since shutdown.
     ///
     /// The length is ignored if the WAL `is_recovering`, because opening it may have appended a
     /// data loss record.
     pub fn check(
         &self,
-        label: &str,
+        name: &str,
         found: WalState,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
-        let has_grown = match self.wals.get(label) {
+        let has_grown = match self.wals.get(name) {
             Some(closed) => (found.epoch, found.sequence) > (closed.epoch, closed.sequence),
             None => false,
         };
         if self.is_foreign_topology(found) || (has_grown && !is_recovering) {
-            return Err(StorageError::FromCopy { label: label.to_owned() });
+            return Err(StorageError::FromCopy { label: name.to_owned() });
         }
         Ok(())
     }
@@ -94,9 +94,9 @@ impl Directory {
         if let Some(time) = time {
             lines += &format!("{TIME_PREFIX}{}\n", time.0);
         }
-        if listing.labels.iter().all(|label| wals.contains_key(label)) {
-            for (label, wal) in wals {
-                lines += &format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
+        if listing.names.iter().all(|name| wals.contains_key(name)) {
+            for (name, wal) in wals {
+                lines += &format!("{name} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
             }
         }
         if !lines.is_empty() {
@@ -130,23 +130,23 @@ fn parse_marker(text: &str) -> Option<ClosedWals> {
         if let Some(micros) = line.strip_prefix(TIME_PREFIX) {
             closed.time = Some(Time(micros.parse().ok()?));
         } else {
-            let (label, wal) = parse_line(line)?;
-            closed.wals.insert(label, wal);
+            let (name, wal) = parse_line(line)?;
+            closed.wals.insert(name, wal);
         }
     }
     Some(closed)
 }
 
-/// Parses one line of the marker into a node's label and WAL state.
+/// Parses one line of the marker into a node's name and WAL state.
 fn parse_line(line: &str) -> Option<(String, WalState)> {
-    let (label, numbers) = line.split_once(' ')?;
+    let (name, numbers) = line.split_once(' ')?;
     let numbers: Vec<u64> =
         numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
     let [epoch, sequence, topology] = numbers[..] else { return None };
-    Some((label.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
+    Some((name.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
 }
 
-/// Starts the line with the time, in microseconds. No label contains `=`.
+/// Starts the line with the time, in microseconds. No name contains `=`.
 const TIME_PREFIX: &str = "time=";
 
 #[cfg(test)]
@@ -189,7 +189,7 @@ mod tests {
         let wals = [("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))];
         let closed = ClosedWals { wals: wals.into(), time: None };
 
-        let accepts = |label, found| closed.check(label, found, false).is_ok();
+        let accepts = |name, found| closed.check(name, found, false).is_ok();
         assert!(accepts("a", wal(5, "five", 50)));
         assert!(accepts("b", wal(4, "four", 40)));
         assert!(accepts("a", wal(5, "five", 49)), "backups");

@@ -17,7 +17,7 @@ use std::io;
 use super::{FORMAT, LOCK, TEMPORARY, is_note};
 use crate::storage::disk::{Disk, if_found};
 use crate::storage::wal::files::FileName;
-use crate::types::check_label;
+use crate::types::check_name;
 
 /// Lists the cluster's files: FORMAT, the metadata files and the WALs.
 pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
@@ -151,7 +151,7 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
 /// moved it there.
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
-        Some((dir, file)) if check_label(dir).is_ok() && FileName::parse(file).is_some() => {
+        Some((dir, file)) if check_name(dir).is_ok() && FileName::parse(file).is_some() => {
             Some(format!("{dir}/{file}"))
         }
         None if is_cluster_file(old) => Some(old.to_owned()),
@@ -171,7 +171,7 @@ fn is_cluster_file(name: &str) -> bool {
 fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let names = disk.list("")?;
     let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
-    Ok(dirs.filter(|dir| check_label(dir).is_ok()).map(str::to_owned).collect())
+    Ok(dirs.filter(|dir| check_name(dir).is_ok()).map(str::to_owned).collect())
 }
 
 /// Fsyncs the data directory and the node directories. Removes empty ones, which would look like
@@ -189,7 +189,7 @@ fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
 pub(super) const OLD: &str = "_UNDO";
 pub(super) const BEGUN: &str = "_UNDO.begun";
 pub(super) const DONE: &str = "_UNDO.done";
-/// Replaces `/` in the names of old files. Node labels cannot contain it.
+/// Replaces `/` in the names of old files. Node names cannot contain it.
 const SEPARATOR: &str = "+";
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ fn shown(error: &StorageError, path: &Path) -> String {
     error.to_string().replace(&path.display().to_string(), "DIR").replace(&pid, "process PID")
 }
 
-fn names(path: &Path) -> BTreeSet<String> {
+fn entries(path: &Path) -> BTreeSet<String> {
     fs::read_dir(path)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -40,16 +40,16 @@ fn missing_or_empty_directory_is_initialized() {
     let root = tempfile::tempdir().unwrap();
 
     for path in [root.path().to_owned(), root.path().join("missing/deeper")] {
-        let (directory, labels) = Directory::open(&path, &FRESH).unwrap();
+        let (directory, names) = Directory::open(&path, &FRESH).unwrap();
         assert!(directory.is_new);
-        assert!(labels.is_empty());
+        assert!(names.is_empty());
         directory.finish_creation().unwrap();
         drop(directory);
         let other = Manifest { replicas: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
         let (directory, _) = Directory::open(&path, &other).unwrap();
         assert!(!directory.is_new);
         assert_eq!(directory.format, FRESH, "what it was created with");
-        assert_eq!(names(&path), BTreeSet::from(["FORMAT".to_owned(), "LOCK".to_owned()]));
+        assert_eq!(entries(&path), BTreeSet::from(["FORMAT".to_owned(), "LOCK".to_owned()]));
         drop(directory);
         fs::remove_file(path.join("LOCK")).unwrap();
         fs::remove_file(path.join("FORMAT")).unwrap();
@@ -60,12 +60,12 @@ fn missing_or_empty_directory_is_initialized() {
 fn open_lists_nodes_sorted() {
     let root = tempfile::tempdir().unwrap();
     let directory = founded(root.path());
-    for label in ["node2", "node10", "A.b_c-d"] {
-        directory.disk.create_dir(label).unwrap();
+    for name in ["node2", "node10", "A.b_c-d"] {
+        directory.disk.create_dir(name).unwrap();
     }
     drop(directory);
-    let (_, labels) = Directory::open(root.path(), &FRESH).unwrap();
-    assert_eq!(labels, ["A.b_c-d", "node10", "node2"]);
+    let (_, names) = Directory::open(root.path(), &FRESH).unwrap();
+    assert_eq!(names, ["A.b_c-d", "node10", "node2"]);
 }
 
 #[test]
@@ -205,10 +205,10 @@ fn foreign_files_are_refused() {
         }
         let path = root.path().join(name);
         if is_dir { fs::create_dir(&path) } else { fs::write(&path, "mine") }.unwrap();
-        let before = names(root.path());
+        let before = entries(root.path());
         let error = Directory::open(root.path(), &FRESH).unwrap_err();
         assert_eq!(error.code(), "KV-E103", "{name}: {error}");
-        assert_eq!(names(root.path()), before, "{name}");
+        assert_eq!(entries(root.path()), before, "{name}");
     }
 
     let root = tempfile::tempdir().unwrap();
@@ -223,8 +223,8 @@ fn foreign_files_are_refused() {
 #[test]
 fn missing_format_file_is_reported() {
     let root = tempfile::tempdir().unwrap();
-    for label in ["a", "node1"] {
-        fs::create_dir(root.path().join(label)).unwrap();
+    for name in ["a", "node1"] {
+        fs::create_dir(root.path().join(name)).unwrap();
     }
     assert!(matches!(Directory::open(root.path(), &FRESH), Err(StorageError::Foreign { .. })));
 
@@ -235,7 +235,7 @@ fn missing_format_file_is_reported() {
         @"KV-E103 DIR holds logs but no FORMAT file"
     );
     assert!(error.general_advice().starts_with("restore "), "{}", error.general_advice());
-    assert_eq!(names(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
+    assert_eq!(entries(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
 }
 
 #[test]
@@ -308,26 +308,26 @@ fn read_only_directory_is_refused() {
         return println!("skipped: root can write to any directory");
     }
     assert_eq!(opened.unwrap_err().code(), "KV-E122");
-    assert_eq!(names(&path), BTreeSet::new());
+    assert_eq!(entries(&path), BTreeSet::new());
 }
 
 /// Opens the directory on `disk` and returns its nodes. A new directory is created with two fsynced
 /// WALs.
 fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
-    let (directory, labels) = Directory::on_disk(disk, &FRESH)?;
+    let (directory, names) = Directory::on_disk(disk, &FRESH)?;
     if !directory.is_new {
-        return Ok(labels);
+        return Ok(names);
     }
-    let make = |label: &str| {
-        directory.disk.create_dir(label)?;
+    let make = |name: &str| {
+        directory.disk.create_dir(name)?;
         directory.disk.sync_dir("")?;
-        let wal = directory.disk.create(&format!("{label}/log"))?;
+        let wal = directory.disk.create(&format!("{name}/log"))?;
         wal.append(b"the first topology")?;
         wal.sync()?;
-        directory.disk.sync_dir(label)
+        directory.disk.sync_dir(name)
     };
-    for label in ["node1", "node2"] {
-        make(label).map_err(|error| StorageError::writing(label, &error))?;
+    for name in ["node1", "node2"] {
+        make(name).map_err(|error| StorageError::writing(name, &error))?;
     }
     directory.finish_creation()?;
     Ok(vec!["node1".to_owned(), "node2".to_owned()])
@@ -347,16 +347,16 @@ fn creation_is_atomic_across_crashes() {
         } else {
             new += 1;
         }
-        let labels = start(Arc::new(FaultyDisk::new(Arc::new(image.clone())))).unwrap();
-        assert_eq!(labels, ["node1", "node2"], "{context}");
+        let names = start(Arc::new(FaultyDisk::new(Arc::new(image.clone())))).unwrap();
+        assert_eq!(names, ["node1", "node2"], "{context}");
         // Data that was served survives any later power loss.
         for (crash_kind, image) in images(&image) {
-            let (directory, labels) = Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
+            let (directory, names) = Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
             assert!(!directory.is_new, "{context}; then {crash_kind}");
-            assert_eq!(labels, ["node1", "node2"], "{context}; then {crash_kind}");
-            for label in labels {
+            assert_eq!(names, ["node1", "node2"], "{context}; then {crash_kind}");
+            for name in names {
                 assert_eq!(
-                    image.dump()[&format!("{label}/log")],
+                    image.dump()[&format!("{name}/log")],
                     b"the first topology",
                     "{context}; then {crash_kind}"
                 );
@@ -387,13 +387,13 @@ fn interrupted_creation_needs_valid_temp_format() {
         if let Some(temporary) = &temporary {
             fs::write(root.path().join(FORMAT_TMP), temporary).unwrap();
         }
-        let before = names(root.path());
+        let before = entries(root.path());
 
         match Directory::open(root.path(), &Manifest { replicas: 2, ..FRESH }) {
-            Ok((directory, labels)) => {
+            Ok((directory, names)) => {
                 assert!(is_ours, "{temporary:?}");
                 assert!(directory.is_new, "{temporary:?}");
-                assert!(labels.is_empty(), "{temporary:?}");
+                assert!(names.is_empty(), "{temporary:?}");
                 assert_eq!(directory.format.replicas, 2, "the new start says how");
                 assert!(!root.path().join("node1").exists());
                 assert_eq!(
@@ -405,7 +405,7 @@ fn interrupted_creation_needs_valid_temp_format() {
             Err(error) => {
                 assert!(!is_ours, "{temporary:?}");
                 assert_eq!(error.code(), "KV-E103", "{temporary:?}");
-                assert_eq!(names(root.path()), before, "{temporary:?}");
+                assert_eq!(entries(root.path()), before, "{temporary:?}");
             }
         }
     }
@@ -455,14 +455,14 @@ fn torn_temp_format_is_removed() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join(FORMAT_TMP), "kvsim da").unwrap();
     drop(founded(root.path()));
-    assert_eq!(names(root.path()), BTreeSet::from(["FORMAT".to_owned(), "LOCK".to_owned()]));
+    assert_eq!(entries(root.path()), BTreeSet::from(["FORMAT".to_owned(), "LOCK".to_owned()]));
     fs::write(root.path().join(FORMAT_TMP), "kvsim da").unwrap();
     assert!(!Directory::open(root.path(), &FRESH).unwrap().0.is_new);
     assert!(!root.path().join(FORMAT_TMP).exists());
 }
 
 #[test]
-fn node_uid_depends_on_cluster_label_and_id() {
+fn node_uid_depends_on_cluster_name_and_id() {
     let uids = [
         node_uid(1, "node1", NodeId(0)),
         node_uid(2, "node1", NodeId(0)),
@@ -495,7 +495,7 @@ fn undo_refuses_foreign_file_names() {
         fs::write(outside.path().join("victim"), "mine").unwrap();
         assert_eq!(Directory::open(&path, &FRESH).unwrap_err().code(), "KV-E103", "{name}");
         assert_eq!(fs::read_to_string(outside.path().join("victim")).unwrap(), "mine");
-        assert_eq!(names(outside.path()).len(), 2, "{name}");
+        assert_eq!(entries(outside.path()).len(), 2, "{name}");
     }
 }
 
@@ -552,7 +552,7 @@ fn links_and_fifos_are_never_opened() {
                 }
             }
             assert_eq!(fs::read_to_string(&victim).unwrap(), "mine", "{name}");
-            assert_eq!(names(outside.path()).len(), 2, "{name}");
+            assert_eq!(entries(outside.path()).len(), 2, "{name}");
         }
     }
 }

@@ -15,12 +15,12 @@ use crate::storage::wal::{Wal, WalIdentity, WalOptions, WalRecovery};
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// Returns the WAL identity of the node `label`.
+/// Returns the WAL identity of the node `name`.
 ///
 /// It does not depend on the node id, because that is known only once the WAL has been read. A
 /// directory belongs to one node at a time.
-pub fn wal_identity(cluster_uid: u64, label: &str) -> WalIdentity {
-    WalIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
+pub fn wal_identity(cluster_uid: u64, name: &str) -> WalIdentity {
+    WalIdentity { directory: name.to_owned(), uid: node_uid(cluster_uid, name, NodeId(0)) }
 }
 
 /// The records of a WAL that decide how its node starts.
@@ -72,31 +72,31 @@ pub struct IncompleteWals(Vec<(String, StorageError)>);
 
 impl IncompleteWals {
     /// Defers `error` if it reports a corrupt or incomplete WAL. Returns any other error.
-    pub fn defer(&mut self, label: &str, error: StorageError) -> Result<(), StorageError> {
+    pub fn defer(&mut self, name: &str, error: StorageError) -> Result<(), StorageError> {
         use StorageError::{BadCompaction, Damaged, MissingSegment};
         if !matches!(error, Damaged { .. } | MissingSegment { .. } | BadCompaction { .. }) {
             return Err(error);
         }
-        self.0.push((label.to_owned(), error));
+        self.0.push((name.to_owned(), error));
         Ok(())
     }
 
     /// Fails with the error of the first WAL that is needed, given the `members` of the newest
     /// topology.
     pub fn refuse_needed(&self, members: &[&str]) -> Result<(), StorageError> {
-        for (label, error) in &self.0 {
+        for (name, error) in &self.0 {
             // A member's WAL would record any later join. With no members, this WAL may hold the
             // newest topology.
-            if members.is_empty() || members.contains(&label.as_str()) {
+            if members.is_empty() || members.contains(&name.as_str()) {
                 return Err(error.clone());
             }
         }
         Ok(())
     }
 
-    /// Returns the labels of the WALs.
-    pub(crate) fn into_labels(self) -> impl Iterator<Item = String> {
-        self.0.into_iter().map(|(label, _)| label)
+    /// Returns the names of the WALs.
+    pub(crate) fn into_names(self) -> impl Iterator<Item = String> {
+        self.0.into_iter().map(|(name, _)| name)
     }
 }
 
@@ -117,16 +117,16 @@ pub fn expect_empty_cluster(
 }
 
 /// Returns the notice for a member that starts without its WAL.
-pub fn missing_wal_note(label: &str) -> String {
+pub fn missing_wal_note(name: &str) -> String {
     format!(
-        "the log of {label} is missing, so the node recovers from other replicas, if there are any"
+        "the log of {name} is missing, so the node recovers from other replicas, if there are any"
     )
 }
 
 impl Directory {
-    /// Returns the [identity](wal_identity) of the WAL of `label` in this cluster.
-    pub fn wal_identity(&self, label: &str) -> WalIdentity {
-        wal_identity(self.format.cluster_uid, label)
+    /// Returns the [identity](wal_identity) of the WAL of `name` in this cluster.
+    pub fn wal_identity(&self, name: &str) -> WalIdentity {
+        wal_identity(self.format.cluster_uid, name)
     }
 
     /// Marks the missing WAL of a member as lost, durably. The node then starts empty, recovering
@@ -137,13 +137,13 @@ impl Directory {
     /// operator can decide to continue without it.
     pub fn replace_missing_wal(
         &self,
-        label: &str,
+        name: &str,
         recover_prefix: bool,
     ) -> Result<(), StorageError> {
         if !recover_prefix {
-            return Err(StorageError::missing_wal(label));
+            return Err(StorageError::missing_wal(name));
         }
-        self.vacate_if_removed(label)?;
-        Wal::mark_lost(&*self.disk, label)
+        self.vacate_if_removed(name)?;
+        Wal::mark_lost(&*self.disk, name)
     }
 }

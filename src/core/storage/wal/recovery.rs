@@ -71,23 +71,23 @@ pub struct TornTail {
 }
 
 impl WalRecovery {
-    /// Returns a notice that tells the user what node `label` lost, or `None` if nothing was lost.
-    pub fn note(&self, label: &str) -> Option<String> {
+    /// Returns a notice that tells the user what node `name` lost, or `None` if nothing was lost.
+    pub fn note(&self, name: &str) -> Option<String> {
         let kept = format!("{} records kept", self.records);
         let rest = "the node recovers the rest from other replicas, if there are any";
         if let Some(file) = &self.set_aside {
             return Some(format!(
-                "the log of {label} was corrupt ({kept}), so the file was moved to {file}; {rest}"
+                "the log of {name} was corrupt ({kept}), so the file was moved to {file}; {rest}"
             ));
         }
         if self.lacks_end {
-            return Some(format!("the newest log segment of {label} is missing ({kept}); {rest}"));
+            return Some(format!("the newest log segment of {name} is missing ({kept}); {rest}"));
         }
 
         let TornTail { bytes, after, is_one_record } = self.torn?;
         let what = if is_one_record { "last record" } else { "end" };
         Some(format!(
-            "{label} dropped an incomplete {what} from its log ({bytes} bytes after record \
+            "{name} dropped an incomplete {what} from its log ({bytes} bytes after record \
              {after}; {kept})"
         ))
     }

@@ -38,7 +38,7 @@ impl LiveClient {
         let responses = self.http.send_all(attempts.collect());
         for (at, (node, response)) in nodes.into_iter().zip(responses).enumerate() {
             let result = self.batch_result(&requests[at], &node, response, started);
-            replies[at] = result.map(|result| BatchReply { name: node.label, result });
+            replies[at] = result.map(|result| BatchReply { name: node.name, result });
         }
         replies
     }

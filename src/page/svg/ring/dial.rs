@@ -5,7 +5,7 @@ use std::f64::consts::TAU;
 
 use kvsim_core::ring::Ring;
 use kvsim_core::types::{Key, NodeId, Token};
-use kvsim_sim::api::recording::{KeySample, Label, MAX_NAMED_KEYS, RingMember};
+use kvsim_sim::api::recording::{KeySample, MAX_NAMED_KEYS, NodeName, RingMember};
 use kvsim_sim::api::summary::primary_shares;
 use serde::Serialize;
 
@@ -27,7 +27,7 @@ pub struct Dial {
 pub struct Arcs {
     pub svg: String,
     /// The part of the ring for which each node is the primary, such as `21.0%`.
-    shares: Vec<(Label, String)>,
+    shares: Vec<(NodeName, String)>,
 }
 
 impl Dial {
@@ -44,7 +44,7 @@ impl Dial {
     }
 
     pub(super) fn name(&self, node: NodeId) -> &str {
-        self.members.get(&node).map_or("", |node| &node.member.label)
+        self.members.get(&node).map_or("", |node| &node.member.name)
     }
 
     pub(super) fn hue(&self, node: NodeId) -> Option<u8> {

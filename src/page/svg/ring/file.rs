@@ -68,7 +68,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let mut y = 100.0;
     let mut hidden = 0;
     for RingMember { member, hue } in &members {
-        let Some(node) = nodes.iter().find(|node| node.id == *member.label) else { continue };
+        let Some(node) = nodes.iter().find(|node| node.id == *member.name) else { continue };
         let rank = replicas.iter().position(|(name, _)| *name == node.id);
         if members.len() > MAX_CARDS && rank.is_none() {
             hidden += 1;

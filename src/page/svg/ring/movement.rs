@@ -146,7 +146,7 @@ impl Change<'_> {
         let first = &group[0].member;
         let is_changed = self.has_changed(first.id);
         let name = match group.len() {
-            1 => first.label.to_string(),
+            1 => first.name.to_string(),
             count if is_changed => format!("{count} nodes"),
             count => format!("{count} others"),
         };
@@ -155,7 +155,7 @@ impl Change<'_> {
 
     /// Describes the change on the ring.
     fn on_ring(&self, flow: &Flow) -> Parts {
-        let names: Vec<_> = self.changed.iter().map(|node| &*node.member.label).collect();
+        let names: Vec<_> = self.changed.iter().map(|node| &*node.member.name).collect();
         let subject =
             if names.len() <= 3 { list(&names) } else { format!("{} nodes", names.len()) };
         let verb =

@@ -92,7 +92,7 @@ impl Strip {
         // The order of `MemberSet::by_modulo`.
         let [old, new] = members.map(|members| {
             let mut members: Vec<_> = members.iter().map(|node| &node.member).collect();
-            members.sort_by_key(|member| &member.label);
+            members.sort_by_key(|member| &member.name);
             members
         });
         // The period is the least common multiple of the two node counts.

@@ -202,18 +202,18 @@ impl Service for Fake {
         _: ClientConnection,
     ) -> Result<RpcResponse, Error> {
         self.note(format!("{change:?}"));
-        let AdminCommand::RemoveNodes { labels, .. } = change else {
+        let AdminCommand::RemoveNodes { names, .. } = change else {
             return Ok(RpcResponse::Cleared(ClearReply { cleared: true }));
         };
-        let label = labels[0].clone();
-        match label.as_str() {
+        let name = names[0].clone();
+        match name.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3, awaited: Vec::new() }),
             "node1" => Ok(RpcResponse::Removed(RemovalReply {
-                removed: label,
+                removed: name,
                 pairs: Vec::new(),
                 notes: Vec::new(),
             })),
-            _ => Err(Error::UnknownNode { label, known: vec!["node1".to_owned()] }),
+            _ => Err(Error::UnknownNode { label: name, known: vec!["node1".to_owned()] }),
         }
     }
 

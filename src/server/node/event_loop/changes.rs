@@ -115,9 +115,9 @@ impl NodeLoop {
 
         let answer = match &rpc.request {
             RpcRequest::Peers => Ok(RpcResponse::Peers(self.addresses.to_vec())),
-            RpcRequest::Identify { label } => {
+            RpcRequest::Identify { name } => {
                 let members = &self.node.agent().adopted().record().members;
-                let member = members.iter().find(|member| *member.label == **label);
+                let member = members.iter().find(|member| *member.name == **name);
                 match member {
                     Some(member) => Ok(self.join_response(member.id)),
                     None => Ok(RpcResponse::Joined(None)),
@@ -128,9 +128,9 @@ impl NodeLoop {
             }
             // A repeated join must wait for the first to end. The process may have lost its state,
             // including promises made under its old ID.
-            RpcRequest::Join { label, .. } => {
-                let label = label.clone();
-                let command = AdminCommand::AddNode { label, weight: 1.0, zone: None, via: None };
+            RpcRequest::Join { name, .. } => {
+                let name = name.clone();
+                let command = AdminCommand::AddNode { name, weight: 1.0, zone: None, via: None };
                 return self.administer(command, rpc);
             }
             RpcRequest::Change(command) => return self.administer(command.clone(), rpc),
@@ -169,11 +169,11 @@ impl NodeLoop {
         match result.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let Change::Add(member) = &change
-                    && let RpcRequest::Join { label, address } = rpc.request
+                    && let RpcRequest::Join { name, address } = rpc.request
                 {
                     // Peers contact the joiner as soon as they learn of it, so publish its address
                     // first.
-                    let joiner = PeerAddr { node: member.id, label, address, since: now.wall };
+                    let joiner = PeerAddr { node: member.id, name, address, since: now.wall };
                     self.merge_addresses(&[joiner]);
                     let status = JoinStatus { number: member.id, pairs: None };
                     self.changes.last_join = Some((id, status));
@@ -326,7 +326,7 @@ impl NodeLoop {
             // A joining node starts only after this answer, so the answer cannot wait for the end
             // of the change.
             (AgentEvent::Committed(topology), Change::Add(member))
-                if topology.label(member.id).is_some() =>
+                if topology.name(member.id).is_some() =>
             {
                 Some(Ok(self.join_response(member.id)))
             }
@@ -405,13 +405,13 @@ impl NodeLoop {
         let RepairStats { digests, tombstones, dropped, .. } = stats.compared;
 
         match command {
-            AdminCommand::RemoveNodes { labels, force } => {
+            AdminCommand::RemoveNodes { names, force } => {
                 let notes = if *force {
                     FORCED_REMOVAL_NOTES.map(str::to_owned).into()
                 } else {
                     Vec::new()
                 };
-                RpcResponse::Removed(RemovalReply { removed: labels.join(","), pairs, notes })
+                RpcResponse::Removed(RemovalReply { removed: names.join(","), pairs, notes })
             }
             AdminCommand::Repair => RpcResponse::Repaired(RepairReply {
                 pairs,

@@ -41,14 +41,14 @@ impl NodeLoop {
         // The members of the first ring that this process sees may have joined long ago.
         if !old_members.is_empty() {
             for member in members.iter().filter(|member| !old_members.contains(member)) {
-                info!("node {} has joined the ring", member.label);
+                info!("node {} has joined the ring", member.name);
             }
         }
         for member in old_members.iter().filter(|member| !members.contains(member)) {
-            info!("node {} has left the ring", member.label);
+            info!("node {} has left the ring", member.name);
         }
-        let labels: Vec<&str> = members.iter().map(|member| &*member.label).collect();
-        info!("ring members in epoch {}: {}", topology.epoch().0, first_names(&labels, MAX_LISTED));
+        let names: Vec<&str> = members.iter().map(|member| &*member.name).collect();
+        info!("ring members in epoch {}: {}", topology.epoch().0, first_names(&names, MAX_LISTED));
         self.logged.members.clone_from(members);
     }
 

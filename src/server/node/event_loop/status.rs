@@ -24,7 +24,7 @@ impl NodeLoop {
         let operations = self.operations.metrics();
         let stats = self.node.replica().store().stats();
         StatusPage {
-            node: self.dir.label.to_string(),
+            node: self.dir.name.to_string(),
             number: self.me(),
             address: self.address_of(self.me()),
             state: self.state(),
@@ -53,7 +53,7 @@ impl NodeLoop {
         let record = topology.record();
         let shares = primary_shares(topology.ring());
         let member = |member: &Member| RingMember {
-            node: member.label.to_string(),
+            node: member.name.to_string(),
             number: member.id,
             address: self.address_of(member.id),
             vnodes: member.vnodes,
@@ -102,20 +102,20 @@ impl NodeLoop {
         for member in topology.nodes() {
             let state = if member.id == self.me() && own_state != NodeState::Up {
                 own_state
-            } else if view.dead.contains(&member.label) {
+            } else if view.dead.contains(&member.name) {
                 NodeState::Down
-            } else if view.suspects.contains(&member.label) {
+            } else if view.suspects.contains(&member.name) {
                 NodeState::Suspect
             } else if self.is_recovering(member.id) {
                 NodeState::Recovering
             } else {
                 NodeState::Up
             };
-            events.push(RecordedEvent::Node { node: member.label, state, faults: Vec::new() });
+            events.push(RecordedEvent::Node { node: member.name, state, faults: Vec::new() });
         }
         events.push(figures_event(&self.node, name_of));
         events.push(RecordedEvent::Beliefs { nodes: vec![name_of(self.me())], view });
-        Recording::from_state(format!("The cluster as node {} sees it", self.dir.label), events)
+        Recording::from_state(format!("The cluster as node {} sees it", self.dir.name), events)
     }
 
     /// Returns the reason why the node serves no clients, if there is one.

@@ -4,13 +4,13 @@ use kvsim_core::types::{Entry, Version};
 
 use super::*;
 
-fn members(labels: &[&str]) -> Vec<Member> {
-    let member = |label: &&str| Member::new(NodeId(u32::from(label.as_bytes()[0])), *label, 16);
-    labels.iter().map(member).collect()
+fn members(names: &[&str]) -> Vec<Member> {
+    let member = |name: &&str| Member::new(NodeId(u32::from(name.as_bytes()[0])), *name, 16);
+    names.iter().map(member).collect()
 }
 
-fn id(label: &str) -> NodeId {
-    NodeId(u32::from(label.as_bytes()[0]))
+fn id(name: &str) -> NodeId {
+    NodeId(u32::from(name.as_bytes()[0]))
 }
 
 fn keys(count: u32) -> Vec<Key> {
@@ -116,10 +116,10 @@ fn new_primaries_match_naive_count() {
     let five = ["a", "b", "c", "d", "e"];
     let keys = keys(5_000);
     for (old, new) in [(&five[..4], &five[..]), (&five[..], &five[1..]), (&five[..], &five[3..])] {
-        let [before, after] = [old, new].map(|labels| NaiveRing::new(&members(labels), 1));
+        let [before, after] = [old, new].map(|names| NaiveRing::new(&members(names), 1));
         let is_moved = |key: &&Key| before.owners(key.token()) != after.owners(key.token());
         let by_modulo =
-            |labels: &[&str], key: &Key| id(labels[(key.token().0 % labels.len() as u64) as usize]);
+            |names: &[&str], key: &Key| id(names[(key.token().0 % names.len() as u64) as usize]);
         let would_move = |key: &&Key| by_modulo(old, key) != by_modulo(new, key);
         let expected = NewPrimaries {
             keys: 5_000,
@@ -141,14 +141,14 @@ fn new_primaries_match_naive_count() {
 
 #[test]
 fn grouped_counts_match_count_by_key() {
-    let labels = ["a", "b", "c", "d", "e", "f"];
+    let names = ["a", "b", "c", "d", "e", "f"];
     let keys = keys(2_000);
 
     for (old, new, replicas) in
         [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)]
     {
         let [old, new] =
-            [old, new].map(|nodes| MemberSet::new(&members(&labels[..nodes]), replicas));
+            [old, new].map(|nodes| MemberSet::new(&members(&names[..nodes]), replicas));
         let (mut moved_keys, mut minimum, mut modulo_moved) = (0, 0, 0);
         for key in &keys {
             let (before, after) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
@@ -178,7 +178,7 @@ fn primary_comparison_skips_trivial_cases() {
 }
 
 #[test]
-fn modulo_placement_follows_label_order() {
+fn modulo_placement_follows_name_order() {
     let modulo = MemberSet::new(&members(&["c", "a", "b"]), 2);
     for key in keys(20) {
         let first = (key.token().0 % 3) as usize;

@@ -51,11 +51,11 @@ impl RingMember {
 
 impl Serialize for RingMember {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Member { label, vnodes, zone, .. } = &self.member;
+        let Member { name, vnodes, zone, .. } = &self.member;
         if zone.is_default() {
-            (label, vnodes, self.hue).serialize(serializer)
+            (name, vnodes, self.hue).serialize(serializer)
         } else {
-            (label, vnodes, self.hue, zone).serialize(serializer)
+            (name, vnodes, self.hue, zone).serialize(serializer)
         }
     }
 }

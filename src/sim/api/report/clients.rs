@@ -261,7 +261,7 @@ impl LoadInterval {
 /// The work of a simulated node during an interval.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeUtilisation {
-    /// Its label.
+    /// Its name.
     pub node: String,
     /// The fraction of the time that the node was busy, from 0 to 1.
     pub utilisation: f64,

@@ -41,7 +41,7 @@ pub struct LeaderReport {
 /// A node that votes.
 #[derive(Clone, Debug, Serialize)]
 pub struct VoterReport {
-    /// The label of the node.
+    /// The name of the node.
     pub id: String,
     /// Its state.
     pub state: NodeState,
@@ -77,7 +77,7 @@ pub struct MembersReport {
 /// One node's view of one member.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct MemberViewReport {
-    /// The member's label.
+    /// The member's name.
     pub id: String,
     /// The state that the observer believes it to be in.
     pub state: MemberState,
@@ -89,6 +89,6 @@ pub struct MemberViewReport {
     pub incarnation: u64,
     /// The epoch that the member last reported.
     pub epoch: Epoch,
-    /// The observer's label.
+    /// The observer's name.
     pub as_seen_by: String,
 }

@@ -84,27 +84,27 @@ impl AdminJob {
         };
 
         match command {
-            AdminCommand::AddNode { label, weight, zone, via } => {
+            AdminCommand::AddNode { name, weight, zone, via } => {
                 if let Some(via) = via {
                     job.contact = Some(cluster.world.hosts.find_coordinator(&via)?);
                 }
                 let member =
-                    joiner(&cluster.world, &cluster.changes, &label, weight, zone.as_ref())?;
+                    joiner(&cluster.world, &cluster.changes, &name, weight, zone.as_ref())?;
                 if cluster.world.topology.nodes().is_empty() {
                     job.finish_early(AdminResult::Added(add_first_node(cluster, member)?));
                 }
             }
-            AdminCommand::RemoveNodes { labels, force } => {
-                let nodes = nodes_named(&cluster.world, &labels)?;
+            AdminCommand::RemoveNodes { names, force } => {
+                let nodes = nodes_named(&cluster.world, &names)?;
                 if force && is_stuck_without(cluster, &nodes)? {
                     job.state = AdminState::Stuck(nodes);
                 } else {
-                    removal(&cluster.world, &cluster.changes, &labels, force)?;
+                    removal(&cluster.world, &cluster.changes, &names, force)?;
                 }
             }
-            AdminCommand::Restart { label } => {
-                check_restart(&cluster.world, &label)?;
-                let (id, report) = cluster.restart_process(&label)?;
+            AdminCommand::Restart { name } => {
+                check_restart(&cluster.world, &name)?;
+                let (id, report) = cluster.restart_process(&name)?;
                 if cluster.world.hosts.len() == 1 {
                     follow_only_node(cluster, id)?;
                 }
@@ -194,7 +194,7 @@ impl AdminJob {
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
         if let AdminState::Stuck(dead_nodes) = &self.state {
             ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
-            let names = cluster.world.hosts.labels_of(dead_nodes);
+            let names = cluster.world.hosts.names_of(dead_nodes);
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
 
@@ -226,14 +226,14 @@ impl AdminJob {
     fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
         let mut command = self.command.clone();
         match &mut command {
-            AdminCommand::AddNode { label, weight, zone, .. } => {
+            AdminCommand::AddNode { name, weight, zone, .. } => {
                 let member =
-                    joiner(&cluster.world, &cluster.changes, label, *weight, zone.as_ref())?;
+                    joiner(&cluster.world, &cluster.changes, name, *weight, zone.as_ref())?;
                 let contact = choose_contact(&cluster.world, self.contact);
                 cluster.create_node(&member, cluster.world.empty_topology(), contact)?;
             }
-            AdminCommand::RemoveNodes { labels, force } => {
-                let (nodes, change) = removal(&cluster.world, &cluster.changes, labels, *force)?;
+            AdminCommand::RemoveNodes { names, force } => {
+                let (nodes, change) = removal(&cluster.world, &cluster.changes, names, *force)?;
                 ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
                 // Force only the removal of stopped nodes: the leader would mistake a partitioned
                 // node for dead.

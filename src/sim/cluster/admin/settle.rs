@@ -54,9 +54,9 @@ pub(in crate::cluster) fn poll_settled(
         Err(Error::ChangeBlocked { nodes: absences, .. }) => {
             let cause = describe_absences(&absences);
             for id in unsettled_nodes {
-                let label = world.hosts.label(id);
+                let name = world.hosts.name(id);
                 notes.push(format!(
-                    "{label} is serving, but its recovery waits for a ring change that is stuck \
+                    "{name} is serving, but its recovery waits for a ring change that is stuck \
                      because {cause}"
                 ));
             }
@@ -111,71 +111,71 @@ pub(in crate::cluster) fn task_note(
 /// Says why the hand-off of a node's foreign keys has failed. A complete one needs no note.
 fn hand_off_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> Option<String> {
     let ChangeOutcome::Aborted { silent } = *outcome else { return None };
-    let label = world.hosts.label(id);
+    let name = world.hosts.name(id);
     if silent == id {
         return Some(format!(
-            "{label} does not respond to the leader, so it has not received the current ring yet"
+            "{name} does not respond to the leader, so it has not received the current ring yet"
         ));
     }
-    let silent_name = world.hosts.label(silent);
+    let silent_name = world.hosts.name(silent);
     Some(format!(
-        "{label} still holds keys that it no longer owns, because {silent_name} does not respond"
+        "{name} still holds keys that it no longer owns, because {silent_name} does not respond"
     ))
 }
 
 /// Describes the outcome of restoring a node that may have lost data.
 fn restore_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> String {
-    let label = world.hosts.label(id);
+    let name = world.hosts.name(id);
     let limitation = limitation(world, id);
     match outcome {
         ChangeOutcome::Complete(stats) if !stats.possible_loss => {
-            format!("{label} may have lost data, so it was restored from the other replicas")
+            format!("{name} may have lost data, so it was restored from the other replicas")
         }
         ChangeOutcome::Complete(_) if world.topology.has_single_copies() => format!(
-            "{label} cannot tell whether it lost data, and no other node has a copy of its keys"
+            "{name} cannot tell whether it lost data, and no other node has a copy of its keys"
         ),
         ChangeOutcome::Complete(_) => format!(
-            "{label} cannot tell whether it lost data, and too few other replicas are intact to be \
+            "{name} cannot tell whether it lost data, and too few other replicas are intact to be \
              sure of a full restore"
         ),
         ChangeOutcome::Aborted { silent } if *silent == id => {
-            format!("{label} {limitation}, because it does not respond to the leader")
+            format!("{name} {limitation}, because it does not respond to the leader")
         }
         ChangeOutcome::Aborted { silent } => {
-            let silent_name = world.hosts.label(*silent);
-            format!("{label} {limitation} until {silent_name} responds, because {UNKNOWN_WRITES}")
+            let silent_name = world.hosts.name(*silent);
+            format!("{name} {limitation} until {silent_name} responds, because {UNKNOWN_WRITES}")
         }
     }
 }
 
 /// Describes a node that no leader has been able to help yet.
 fn waiting_note(world: &World, id: NodeId) -> String {
-    let label = world.hosts.label(id);
+    let name = world.hosts.name(id);
     if world.hosts.is_down(id) {
-        return format!("{label} has gone down again");
+        return format!("{name} has gone down again");
     }
     if !world.hosts.is_recovering(id) {
-        return format!("{label} is serving, but no leader has heard from it yet");
+        return format!("{name} is serving, but no leader has heard from it yet");
     }
 
     let limitation = limitation(world, id);
     let awaited_replicas = match world.leader_agent() {
         Some(leader) if is_heard_by(world, leader, id) => {
-            world.hosts.labels_of(&leader.awaited_by(id))
+            world.hosts.names_of(&leader.awaited_by(id))
         }
         _ => Vec::new(),
     };
-    let missing_voters = world.hosts.labels_of(&world.missing_voters());
+    let missing_voters = world.hosts.names_of(&world.missing_voters());
     let (awaited_names, reason) = if !awaited_replicas.is_empty() {
         (awaited_replicas, UNKNOWN_WRITES)
     } else if !missing_voters.is_empty() {
         (missing_voters, "only a leader can restore it, and an election needs a majority")
     } else {
-        return format!("{label} {limitation} until a leader hears from it and restores it");
+        return format!("{name} {limitation} until a leader hears from it and restores it");
     };
 
     let verb = if awaited_names.len() == 1 { "is" } else { "are" };
-    format!("{label} {limitation} until {} {verb} up, because {reason}", list(&awaited_names))
+    format!("{name} {limitation} until {} {verb} up, because {reason}", list(&awaited_names))
 }
 
 /// Says what a recovering node does not do.

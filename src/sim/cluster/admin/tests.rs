@@ -54,7 +54,7 @@ fn random_overlapping_jobs_all_end() {
                 2 => add(&node),
                 3 => remove(&node, false),
                 4 => remove(&node, true),
-                5 => AdminCommand::Restart { label: node },
+                5 => AdminCommand::Restart { name: node },
                 _ => {
                     drop(cluster.kill(&node));
                     continue;
@@ -77,12 +77,12 @@ fn cluster(nodes: usize, seed: u64) -> Cluster {
     cluster
 }
 
-fn add(label: &str) -> AdminCommand {
-    AdminCommand::AddNode { label: label.to_owned(), weight: 1.0, zone: None, via: None }
+fn add(name: &str) -> AdminCommand {
+    AdminCommand::AddNode { name: name.to_owned(), weight: 1.0, zone: None, via: None }
 }
 
-fn remove(label: &str, force: bool) -> AdminCommand {
-    AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force }
+fn remove(name: &str, force: bool) -> AdminCommand {
+    AdminCommand::RemoveNodes { names: vec![name.to_owned()], force }
 }
 
 /// Plays events until every job has ended, and describes their results.

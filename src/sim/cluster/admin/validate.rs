@@ -11,20 +11,20 @@ use crate::api::{AdminCommand, Error};
 use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 
-/// Returns the member that `label` would become, or the reason why it cannot join now.
+/// Returns the member that `name` would become, or the reason why it cannot join now.
 pub(in crate::cluster) fn joiner(
     world: &World,
     changes: &ChangeLog,
-    label: &str,
+    name: &str,
     weight: f64,
     zone: Option<&Zone>,
 ) -> Result<Member, Error> {
-    let member = node::joiner(&world.topology, label, weight, zone)
+    let member = node::joiner(&world.topology, name, weight, zone)
         .map_err(|why| world.hosts.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
-    if let Some(host) = world.hosts.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
-        return Err(Error::NodeExists { label: host.label.to_string() });
+    if let Some(host) = world.hosts.values().find(|host| host.name.eq_ignore_ascii_case(name)) {
+        return Err(Error::NodeExists { label: host.name.to_string() });
     }
 
     changes.check_no_change(world)?;
@@ -36,10 +36,10 @@ pub(in crate::cluster) fn joiner(
 pub(in crate::cluster) fn removal(
     world: &World,
     changes: &ChangeLog,
-    labels: &[impl AsRef<str>],
+    names: &[impl AsRef<str>],
     force: bool,
 ) -> Result<(BTreeSet<NodeId>, Change), Error> {
-    let nodes = nodes_named(world, labels)?;
+    let nodes = nodes_named(world, names)?;
     changes.check_no_change(world)?;
     let change = removal_of(world, &nodes, force)?;
     Ok((nodes, change))
@@ -47,9 +47,9 @@ pub(in crate::cluster) fn removal(
 
 pub(super) fn nodes_named(
     world: &World,
-    labels: &[impl AsRef<str>],
+    names: &[impl AsRef<str>],
 ) -> Result<BTreeSet<NodeId>, Error> {
-    labels.iter().map(|label| world.hosts.find(label.as_ref())).collect()
+    names.iter().map(|name| world.hosts.find(name.as_ref())).collect()
 }
 
 /// Returns the change that removes `nodes`, whether or not another change is in progress.
@@ -71,21 +71,21 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
 
     let are_all_down = world.hosts.processes().next().is_none();
     if are_all_down && let Some(first) = world.hosts.ids().next() {
-        return Err(Error::NodeDown { label: world.hosts.label(*first) });
+        return Err(Error::NodeDown { label: world.hosts.name(*first) });
     }
     Ok(())
 }
 
 /// Checks that a node may be started again. One that has been removed or replaced could elect
 /// itself with an old log.
-pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
-    let host = world.hosts.get(world.hosts.find(label)?);
+pub(super) fn check_restart(world: &World, name: &str) -> Result<(), Error> {
+    let host = world.hosts.get(world.hosts.find(name)?);
     let leavers = match host {
         Some(host) if host.is_retiring => Vec::new(),
         Some(host) if host.is_given_up => world.hosts.given_up(),
         _ => return Ok(()),
     };
-    Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
+    Err(Error::NodeGivenUp { label: name.to_owned(), leavers })
 }
 
 /// Checks that no node was given up, unless `command` removes all that were. Other commands would
@@ -93,11 +93,11 @@ pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
 pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
     let leavers = world.hosts.given_up();
     let removed = match command {
-        AdminCommand::RemoveNodes { labels, force: true } => labels.as_slice(),
+        AdminCommand::RemoveNodes { names, force: true } => names.as_slice(),
         _ => &[],
     };
-    match leavers.iter().find(|label| !removed.contains(label)) {
-        Some(label) => Err(Error::NodeGivenUp { label: label.clone(), leavers: leavers.clone() }),
+    match leavers.iter().find(|name| !removed.contains(name)) {
+        Some(name) => Err(Error::NodeGivenUp { label: name.clone(), leavers: leavers.clone() }),
         None => Ok(()),
     }
 }

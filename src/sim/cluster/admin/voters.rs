@@ -75,7 +75,7 @@ pub(super) fn poll_unstuck(
     let dead_nodes: BTreeSet<NodeId> = dead_nodes
         .iter()
         .copied()
-        .filter(|id| cluster.world.topology.label(*id).is_some())
+        .filter(|id| cluster.world.topology.name(*id).is_some())
         .collect();
     let is_retry_due = timer.is_retry_due(cluster.world.now);
 
@@ -128,7 +128,7 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet
     }
 
     let mut command =
-        AdminCommand::RemoveNodes { labels: world.hosts.labels_of(dead_nodes), force: true };
+        AdminCommand::RemoveNodes { names: world.hosts.names_of(dead_nodes), force: true };
     if let Some(agent) = world.hosts.agent(survivor) {
         // The survivor may not have heard of a joiner, so name only the nodes that it knows.
         command.drop_removed(agent.election().committed());
@@ -161,10 +161,8 @@ fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
         return;
     }
 
-    let command = AdminCommand::RemoveNodes {
-        labels: cluster.world.hosts.labels_of(dead_nodes),
-        force: true,
-    };
+    let command =
+        AdminCommand::RemoveNodes { names: cluster.world.hosts.names_of(dead_nodes), force: true };
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
         give_up(&mut cluster.world, &nodes);
@@ -191,13 +189,13 @@ fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeI
     let members = world.topology.record().survivors(dead_nodes);
     let survivors = || members.iter().map(|member| member.id);
     for id in survivors() {
-        let label = world.hosts.label(id);
+        let name = world.hosts.name(id);
         if world.faults.is_paused(id) {
-            return Err(Error::NodePaused { label });
+            return Err(Error::NodePaused { label: name });
         }
         let is_cut_off = survivors().any(|other| world.network.is_cut(other, id));
         if world.hosts.wal_error(id).is_some() || is_cut_off {
-            return Err(Error::ChangeAborted { label });
+            return Err(Error::ChangeAborted { label: name });
         }
     }
 
@@ -217,7 +215,7 @@ fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeI
     // The error suggests restarting a dead node. One that was given up may not start, so it is
     // named only if there is no other.
     let given_up = world.hosts.given_up();
-    let mut names = world.hosts.labels_of(dead_nodes);
+    let mut names = world.hosts.names_of(dead_nodes);
     if names.iter().any(|name| !given_up.contains(name)) {
         names.retain(|name| !given_up.contains(name));
     }
@@ -257,7 +255,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     if !has_newest {
         let is_changing = node_topology.stage().is_some() || world.topology.stage().is_some();
         if is_changing || !knows_last_change(world, id) {
-            cluster.kill(&world.hosts.label(id))?;
+            cluster.kill(&world.hosts.name(id))?;
             return Err(Error::ChangeForgotten { gone: Vec::new() });
         }
         cluster.world.topology = node_topology;

@@ -113,11 +113,11 @@ pub(super) fn poll_gossip(
         return Poll::Pending;
     }
 
-    let label = world.hosts.label(id);
+    let name = world.hosts.name(id);
     if world.hosts.is_down(id) {
-        Poll::Ready(Err(Error::LeavingNodeSuspect { label }))
+        Poll::Ready(Err(Error::LeavingNodeSuspect { label: name }))
     } else {
-        Poll::Ready(Err(Error::LeavingNodeUnheard { label }))
+        Poll::Ready(Err(Error::LeavingNodeUnheard { label: name }))
     }
 }
 

@@ -36,7 +36,7 @@ impl ChangeLog {
         let (stage, percent) = self.progress(world)?;
         let change = self.current()?;
 
-        let names = world.hosts.labels_of(&change.nodes());
+        let names = world.hosts.names_of(&change.nodes());
         let what = match change.origin {
             Operator(Change::Add(_)) => {
                 format!("{} {}", list(&names), if names.len() == 1 { "joins" } else { "join" })
@@ -49,10 +49,10 @@ impl ChangeLog {
                 "repairing the replicas".to_owned()
             }
             Operator(Change::HandOff(id)) | Task(LeaderTask::HandOff(id)) => {
-                format!("{} hands over keys it does not own", world.hosts.label(id))
+                format!("{} hands over keys it does not own", world.hosts.name(id))
             }
             Operator(Change::Restore(id)) | Task(LeaderTask::Restore(id)) => {
-                format!("restoring {}", world.hosts.label(id))
+                format!("restoring {}", world.hosts.name(id))
             }
             Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
             Resumed => "resuming an interrupted change".to_owned(),
@@ -113,7 +113,7 @@ impl ChangeLog {
         }
 
         let absences =
-            awaited.iter().map(|&id| (world.hosts.label(id), why_stuck(world, id, leader)));
+            awaited.iter().map(|&id| (world.hosts.name(id), why_stuck(world, id, leader)));
         Some(Error::ChangeBlocked { nodes: absences.collect(), percent: self.percent(world) })
     }
 
@@ -128,12 +128,12 @@ impl ChangeLog {
 }
 
 pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
-    let voters = world.hosts.labels_of(&world.topology.record().voters);
+    let voters = world.hosts.names_of(&world.topology.record().voters);
     let missing = world.missing_voters();
     let why = if voters.is_empty() {
         "there are no voters".to_owned()
     } else if !missing.is_empty() {
-        let missing = list(&world.hosts.labels_of(&missing));
+        let missing = list(&world.hosts.names_of(&missing));
         format!("{missing} cannot vote, and an election needs a majority of the voters")
     } else if world.hosts.check_room().is_err() {
         "the disk is full, so votes cannot be written".to_owned()
@@ -144,13 +144,13 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
     // If a missing voter was given up, an appointment is under way. The error then names the nodes
     // that were given up.
     let given_up = world.hosts.given_up();
-    let down = world.hosts.labels_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
-    let has_appointment = down.iter().any(|label| given_up.contains(label));
+    let down = world.hosts.names_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
+    let has_appointment = down.iter().any(|name| given_up.contains(name));
     let lost = LostMajority {
         down: if has_appointment { given_up } else { down },
         without_vote: world
             .hosts
-            .labels_of(missing.iter().filter(|id| world.hosts.has_lost_vote(**id))),
+            .names_of(missing.iter().filter(|id| world.hosts.has_lost_vote(**id))),
         has_appointment,
     };
     NoLeaderReason { why, lost }
@@ -162,7 +162,7 @@ fn why_stuck(world: &World, id: NodeId, leader: NodeId) -> Absence {
         Some(absence) => absence,
         None if world.hosts.is_down(id) => Absence::Down,
         None if world.faults.is_paused(id) => Absence::Paused,
-        None => Absence::PartitionedFrom(world.hosts.label(leader)),
+        None => Absence::PartitionedFrom(world.hosts.name(leader)),
     }
 }
 
@@ -183,5 +183,5 @@ pub(super) fn aborted(
         is_overloaded: world.is_responsive(id) && world.was_overloaded(id, observed.started),
         keys: world.live_keys(id).len() as u64,
     };
-    outcome::aborted(change, &silent, world.ring_members(), &|node| world.hosts.label(node))
+    outcome::aborted(change, &silent, world.ring_members(), &|node| world.hosts.name(node))
 }

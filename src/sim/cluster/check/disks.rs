@@ -36,7 +36,7 @@ pub(in crate::cluster) fn after_power_loss(
     node: NodeId,
 ) -> Option<(Store, VoterPromises, u64)> {
     let (store, state) =
-        world.dir.after_power_loss(&world.hosts.get(node)?.label, world.store_options())?;
+        world.dir.after_power_loss(&world.hosts.get(node)?.name, world.store_options())?;
     // A ballot that does not decode is a lost vote, to the node as well, so the disk backs no
     // promise. The checks then report any vote that the node sends; `None` would skip them.
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
@@ -51,7 +51,7 @@ pub(in crate::cluster) fn is_synced(
 ) -> bool {
     let Some(host) = world.hosts.get(node) else { return false };
     let Some((file, offset)) = end else { return false };
-    world.dir.synced(&host.label, &file) >= Some(offset)
+    world.dir.synced(&host.name, &file) >= Some(offset)
 }
 
 /// Returns the promises that a store has handed to the operating system; `None` while newer ones

@@ -81,7 +81,7 @@ impl Checkers {
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
         let may_have_lost =
             |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
-        if is_future && is_kept && !world.hosts.labels().keys().any(may_have_lost) {
+        if is_future && is_kept && !world.hosts.names().keys().any(may_have_lost) {
             let subject = format!("acknowledges a write of {}", shown(&answer.key));
             let expected = format!("one above the future-dated {earlier}, which hides it");
             let found = format!("version {version}");

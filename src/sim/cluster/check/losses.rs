@@ -201,7 +201,7 @@ impl Checkers {
     /// Returns the versions on the disk of a node that is down, and the writes that it confirmed
     /// before a power loss. Its restart accounts for those writes.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
-        let store = world.dir.after_restart(&world.hosts.label(node), world.store_options());
+        let store = world.dir.after_restart(&world.hosts.name(node), world.store_options());
         let mut versions = match store {
             Some(store) => store.versions(&[TokenRange::ALL], None, usize::MAX).0,
             None => Vec::new(),

@@ -121,10 +121,10 @@ impl StateCheck<'_> {
         let one_down = "data that only it holds is not checked";
         let many_down = "data that only they hold is not checked";
         let mut notes = down_note(&world.hosts.down_nodes(), one_down, many_down);
-        for (id, label, _) in world.hosts.running() {
+        for (id, name, _) in world.hosts.running() {
             if !world.hosts.is_readable(id) {
                 notes.push(format!(
-                    "the log of {label} has failed, so it is not checked until the node restarts"
+                    "the log of {name} has failed, so it is not checked until the node restarts"
                 ));
             }
         }
@@ -249,10 +249,10 @@ impl StateCheck<'_> {
         let mut equations = Vec::new();
         let mut store_reads = 0;
         let mut observed_reads = 0;
-        for (id, label, process) in self.world.hosts.running() {
+        for (id, name, process) in self.world.hosts.running() {
             let stats = process.replica().store().stats();
             equations.push(Equation {
-                counter: format!("{label}: reads"),
+                counter: format!("{name}: reads"),
                 found: stats.reads,
                 expected: stats.hits + stats.misses,
                 source: "hits + misses",
@@ -300,7 +300,7 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 
     let mut stores = 0;
     let mut violations = Vec::new();
-    for (id, label, process) in world.hosts.running() {
+    for (id, name, process) in world.hosts.running() {
         if !world.hosts.is_readable(id) {
             continue;
         }
@@ -309,11 +309,11 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
         match process.replica().store().verify() {
             Ok(found) => {
                 for violation in found {
-                    violations.push(violation.by(&[id]).with_labels(|_| label.to_owned()));
+                    violations.push(violation.by(&[id]).with_labels(|_| name.to_owned()));
                 }
             }
             Err(error) => {
-                let subject = format!("{label}: rereads its log");
+                let subject = format!("{name}: rereads its log");
                 let found = format!("an error ({error})");
                 violations.push(Violation::new(Invariant::Wal3, subject, found, "an intact log"));
             }
@@ -327,7 +327,7 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 /// keeps it.
 fn check_hints(world: &World, report: &mut CheckReport) {
     let mut results = Vec::new();
-    for (_, label, process) in world.hosts.running() {
+    for (_, name, process) in world.hosts.running() {
         let topology = process.replica().topology();
         // During a ring change the replicas differ from stage to stage, so only a stable ring is
         // checked.
@@ -338,8 +338,8 @@ fn check_hints(world: &World, report: &mut CheckReport) {
             let violation = if topology.is_replica(target, key.token()) {
                 None
             } else {
-                let subject = format!("{label}: keeps a hint for {}", shown(key));
-                let found = format!("the target {}", world.hosts.label(target));
+                let subject = format!("{name}: keeps a hint for {}", shown(key));
+                let found = format!("the target {}", world.hosts.name(target));
                 Some(Violation::new(Invariant::Hint2, subject, found, "a replica of the key"))
             };
             results.push(violation);

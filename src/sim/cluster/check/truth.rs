@@ -41,7 +41,7 @@ pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId)
         return false;
     }
     // A node outside the ring gets no gossip.
-    let gets_gossip = world.topology.label(observer).is_some() && !world.hosts.is_down(observer);
+    let gets_gossip = world.topology.name(observer).is_some() && !world.hosts.is_down(observer);
     gets_gossip && is_calm_for(world, belief_bound(world))
 }
 
@@ -125,7 +125,7 @@ pub(in crate::cluster) fn leaders(world: &World) -> impl Iterator<Item = (NodeId
 
 /// Returns true if `node` is a former member in this topology.
 pub fn is_removed(topology: &Topology, node: NodeId) -> bool {
-    node < topology.record().next_node && topology.label(node).is_none()
+    node < topology.record().next_node && topology.name(node).is_none()
 }
 
 /// Returns true if `node` is up, is not recovering, and knows that `version` of `key` was deleted.

@@ -24,12 +24,12 @@ fn assert_noted(cluster: &mut Cluster, when: &str) {
 /// Nodes come to an empty cluster, and go until it is empty; `look` is shown it on the way.
 fn live(disk: Arc<dyn Disk>, look: &dyn Fn(&mut Cluster, &str)) -> Result<(), Error> {
     let mut cluster = open(disk)?;
-    for label in ["a", "b"] {
-        cluster.add_node(label, 1.0)?;
-        look(&mut cluster, label);
+    for name in ["a", "b"] {
+        cluster.add_node(name, 1.0)?;
+        look(&mut cluster, name);
     }
-    for label in ["a", "b"] {
-        cluster.remove_node(label, false)?;
+    for name in ["a", "b"] {
+        cluster.remove_node(name, false)?;
     }
     look(&mut cluster, "empty again");
     cluster.add_node("a", 1.0).map(|_| ())
@@ -40,8 +40,8 @@ fn open_fails_if_all_logs_are_missing() {
     let disk = MemoryDisk::new();
     let founded = ClusterConfig { nodes: 3, ..config() };
     drop(Cluster::open(founded, Backing::Disk(Arc::new(disk.clone()))).unwrap());
-    for label in ["node1", "node2", "node3"] {
-        disk.remove_dir_all(label).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        disk.remove_dir_all(name).unwrap();
     }
     let before = disk.dump();
 

@@ -80,7 +80,7 @@ impl ActivityLog {
         }
 
         if let Some((at, leader)) = self.elected {
-            let leader = world.hosts.label(leader);
+            let leader = world.hosts.name(leader);
             let kind = ActivityKind::Elected { leader, elections: self.elections };
             lines.push(Activity { at, kind });
         }
@@ -89,17 +89,17 @@ impl ActivityLog {
             && world.ready_leader().is_none()
             && self.elected.is_none_or(|(elected_at, _)| elected_at < at)
         {
-            let kind = ActivityKind::SteppedDown { leader: world.hosts.label(leader) };
+            let kind = ActivityKind::SteppedDown { leader: world.hosts.name(leader) };
             lines.push(Activity { at, kind });
         }
 
         for (&outcome, hints) in &self.hints {
-            let targets = world.hosts.labels_of(&hints.nodes);
+            let targets = world.hosts.names_of(&hints.nodes);
             let kind = ActivityKind::Hints { outcome, count: hints.count, targets };
             lines.push(Activity { at: hints.last, kind });
         }
         if self.repairs.count > 0 {
-            let targets = world.hosts.labels_of(&self.repairs.nodes);
+            let targets = world.hosts.names_of(&self.repairs.nodes);
             let kind = ActivityKind::Repaired { versions: self.repairs.count, targets };
             lines.push(Activity { at: self.repairs.last, kind });
         }
@@ -149,7 +149,7 @@ fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activit
     let line = |observers, nodes: &[NodeId]| {
         let times = nodes.iter().flat_map(|node| subjects[node].values());
         let at = times.copied().fold(Time(0), Time::max);
-        let nodes = world.hosts.labels_of(nodes);
+        let nodes = world.hosts.names_of(nodes);
         Activity { at, kind: ActivityKind::Detected { belief, observers, nodes } }
     };
     if groups.len() > MAX_GROUPS {
@@ -163,7 +163,7 @@ fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activit
         let is_silent = |id: &NodeId| !observers.contains(id) && !nodes.contains(id);
         let has_silent_node = world.hosts.ids().any(|id| world.is_responsive(*id) && is_silent(id));
         let observers = if has_silent_node || observers.len() <= MAX_NAMED {
-            Detectors::Named(world.hosts.labels_of(&observers))
+            Detectors::Named(world.hosts.names_of(&observers))
         } else {
             Detectors::All
         };

@@ -29,26 +29,26 @@ impl Trace {
 
         // The coordinator skips the replicas that it believes to be dead.
         let mut taken_for_dead = Vec::new();
-        for label in &placement.replicas {
-            if messages.iter().all(|message| message.to != *label)
+        for name in &placement.replicas {
+            if messages.iter().all(|message| message.to != *name)
                 && let Some(coordinator) = coordinator
-                && let Ok(node) = world.hosts.find(label)
+                && let Ok(node) = world.hosts.find(name)
                 && !world.hosts.is_believed_alive(coordinator, node)
             {
-                taken_for_dead.push(label.clone());
+                taken_for_dead.push(name.clone());
             }
         }
 
         let hints = self.latest(usize::MAX, None, Some(Kind::Hint));
         let hints = hints.into_iter().filter(|event| event.number == id.0);
         let coordinator_name = match coordinator {
-            Some(node) => world.hosts.label(node),
+            Some(node) => world.hosts.name(node),
             None => String::new(),
         };
         Ok(Explanation {
             phases: self.phases(id),
             taken_for_dead,
-            hinted: world.hosts.labels_of(hints.flat_map(|event| &event.peer)),
+            hinted: world.hosts.names_of(hints.flat_map(|event| &event.peer)),
             placement,
             levels: world.config.levels,
             coordinator: coordinator_name,
@@ -106,8 +106,8 @@ impl Trace {
             let message = |from, to, end| TracedMessage {
                 sent: at,
                 end,
-                from: world.hosts.label(from),
-                to: world.hosts.label(to),
+                from: world.hosts.name(from),
+                to: world.hosts.name(to),
                 kind: what,
                 version,
             };
@@ -121,8 +121,8 @@ impl Trace {
                 (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
                     // The trace does not number messages, so this ends the oldest one in flight
                     // that matches.
-                    let from = world.hosts.label(peer);
-                    let to = world.hosts.label(node);
+                    let from = world.hosts.name(peer);
+                    let to = world.hosts.name(node);
                     let is_match = |sent: &TracedMessage| {
                         sent.from == from
                             && sent.to == to
@@ -202,7 +202,7 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
 
     let mut words = Vec::new();
     if is_task && let Some(peer) = event.peer {
-        words.push(world.hosts.label(peer));
+        words.push(world.hosts.name(peer));
     }
     if !topic.is_empty() {
         words.push(topic.to_owned());
@@ -211,11 +211,11 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
         words.push(key.bytes().escape_ascii().to_string());
     }
     if !is_task && let Some(peer) = event.peer {
-        words.push(describe_peer(event.kind, world.hosts.label(peer)));
+        words.push(describe_peer(event.kind, world.hosts.name(peer)));
     }
     words.extend(describe_number(event));
 
-    let node = event.node.map(|node| world.hosts.label(node));
+    let node = event.node.map(|node| world.hosts.name(node));
     EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
 }
 

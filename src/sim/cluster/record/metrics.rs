@@ -122,7 +122,7 @@ impl Metrics {
         }
 
         let nodes = by_node.into_iter().map(|(node, operations)| {
-            let id = node.map(|node| world.hosts.label(node));
+            let id = node.map(|node| world.hosts.name(node));
             NodeMetrics { id, operations }
         });
         let stores: Vec<_> =

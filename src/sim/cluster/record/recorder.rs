@@ -305,7 +305,7 @@ impl Recorder {
 
     fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
         self.is_state_stale = true;
-        self.marks.push(mark(kind, format!("{} {what}", world.hosts.label(node))));
+        self.marks.push(mark(kind, format!("{} {what}", world.hosts.name(node))));
     }
 
     /// Records all that the last command has changed, and resets the limits for the next one.
@@ -363,8 +363,8 @@ impl Recorder {
             return;
         }
 
-        let node = world.hosts.shared_label(node);
-        let target = world.hosts.shared_label(target);
+        let node = world.hosts.shared_name(node);
+        let target = world.hosts.shared_name(target);
         let what = match end {
             Some(outcome) => outcome.name(),
             None => "kept",
@@ -417,8 +417,8 @@ impl Recorder {
             return;
         }
 
-        let from = world.hosts.shared_label(envelope.from);
-        let to = world.hosts.shared_label(envelope.to);
+        let from = world.hosts.shared_name(envelope.from);
+        let to = world.hosts.shared_name(envelope.to);
         let what = envelope.name();
         let key = envelope.key().map(key_text);
         let version = envelope.body.version().map(AsText);
@@ -463,10 +463,10 @@ impl Recorder {
             self.logs.commits_left = 0;
         }
 
-        let node = world.hosts.shared_label(client.coordinator);
+        let node = world.hosts.shared_name(client.coordinator);
         let what = OperationKind::from_op(&request.op).name();
         let needed = request.level.need(replicas.len());
-        let replicas = world.hosts.shared_labels(replicas);
+        let replicas = world.hosts.shared_names(replicas);
         let token = format!("{:016x}", key.token().0);
         let key = key_text(key);
         let value = match &request.op {

@@ -80,7 +80,7 @@ impl StorageTracer {
         let Some(host) = world.hosts.get(id) else { return };
         let Some(store) = world.hosts.store(id) else { return };
 
-        let node = world.hosts.label(id);
+        let node = world.hosts.name(id);
         match pending {
             PendingRequest::Get { stats, oldest } => {
                 let Some(result) = cache_result(store, &self.key, stats) else { return };

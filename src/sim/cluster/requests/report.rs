@@ -29,19 +29,19 @@ pub(super) fn write_report(
     for &id in replicas.iter().filter(|id| !acks.contains(**id)) {
         let absence = why_silent(world, id, Some(node)).or_else(|| world.hosts.wal_absence(id));
         if let Some(absence) = absence {
-            unreachable.push((world.hosts.shared_label(id), absence));
+            unreachable.push((world.hosts.shared_name(id), absence));
         }
     }
 
     let report = WriteReport {
-        replicas: world.hosts.shared_labels(replicas),
-        acks: world.hosts.shared_labels(acks.as_slice()),
+        replicas: world.hosts.shared_names(replicas),
+        acks: world.hosts.shared_names(acks.as_slice()),
         unreachable,
         needed: usize::from(answer.planned.needed),
         newer: *newer,
         retried_for_skew: answer.retried_for_skew,
         existed: answer.existed,
-        hinted: world.hosts.shared_labels(answer.hinted.as_slice()),
+        hinted: world.hosts.shared_names(answer.hinted.as_slice()),
         took: world.now.duration_since(started),
         ..WriteReport::new(&answer.key, *version)
     };
@@ -95,13 +95,13 @@ pub(super) fn read_report(
         key: key.bytes().to_vec(),
         value,
         source,
-        replicas: world.hosts.shared_labels(answer.planned.replicas.as_slice()),
-        acks: world.hosts.shared_labels(acks.as_slice()),
+        replicas: world.hosts.shared_names(answer.planned.replicas.as_slice()),
+        acks: world.hosts.shared_names(acks.as_slice()),
         needed: usize::from(answer.planned.needed),
         version: entry.and_then(Entry::written_at),
         expires: entry.and_then(|entry| entry.expires),
         ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))).map(Into::into),
-        repaired: world.hosts.shared_labels(repaired.as_slice()),
+        repaired: world.hosts.shared_names(repaired.as_slice()),
         missed,
         conflicts: loss_reports(world, conflicts.iter()),
         took: world.now.duration_since(started),
@@ -124,7 +124,7 @@ pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
     let replicas = world.topology.replicas(client.request.key.token());
     let needed = client.request.level.need(replicas.len());
-    let missing = vec![(world.hosts.label(client.coordinator), why)];
+    let missing = vec![(world.hosts.name(client.coordinator), why)];
     let error = match &client.request.op {
         op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
         ClientOp::Transaction(_) => Error::CommitUnknown { missing },
@@ -141,7 +141,7 @@ pub(super) struct CoordinatorFacts<'a> {
 
 impl NodeFacts for CoordinatorFacts<'_> {
     fn name(&self, node: NodeId) -> String {
-        self.world.hosts.label(node)
+        self.world.hosts.name(node)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -197,7 +197,7 @@ pub(super) fn why_silent(
     if let Some(coordinator) = coordinator
         && world.network.are_partitioned(coordinator, id)
     {
-        return Some(Absence::PartitionedFrom(world.hosts.label(coordinator)));
+        return Some(Absence::PartitionedFrom(world.hosts.name(coordinator)));
     }
     None
 }

@@ -46,7 +46,7 @@ impl World {
                 }
             };
 
-            let name = self.hosts.label(id);
+            let name = self.hosts.name(id);
             if is_arriving {
                 copies.push(ReplicaCopy {
                     node: name,
@@ -78,9 +78,9 @@ impl World {
 
     /// Returns the keys with a visible value on one node, or on all nodes that are up, in byte
     /// order.
-    pub(crate) fn keys(&self, label: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let mut keys = match label {
-            Some(label) => self.live_keys(self.hosts.find_running(label)?),
+    pub(crate) fn keys(&self, name: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        let mut keys = match name {
+            Some(name) => self.live_keys(self.hosts.find_running(name)?),
             None => self.scan_keys()?.keys,
         };
         self.sort_by_bytes(&mut keys)?;

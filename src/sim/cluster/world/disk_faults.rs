@@ -65,27 +65,27 @@ impl World {
     /// Implements [`Rig::fail_disk`](crate::cluster::Rig::fail_disk).
     pub(crate) fn fail_disk(
         &mut self,
-        label: &str,
+        name: &str,
         failure: DiskFailure,
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
-        let id = self.hosts.find(label)?;
-        self.set_disk(label, Some(DiskFault::Failing), sink)?;
+        let id = self.hosts.find(name)?;
+        self.set_disk(name, Some(DiskFault::Failing), sink)?;
         self.faults.disk_failures.insert(id, failure);
         self.apply_disk_fault(id);
         Ok(())
     }
 
     /// Implements [`Rig::rot_record`](crate::cluster::Rig::rot_record).
-    pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
-        let id = self.hosts.find_running(label)?;
+    pub(crate) fn rot_record(&mut self, name: &str, sink: &mut impl Sink) -> Result<(), Error> {
+        let id = self.hosts.find_running(name)?;
         let Some(store) = self.hosts.store(id) else { return Ok(()) };
         let versions = self.hosts.versions_at(id);
         let mut record_ends: Vec<_> =
             versions.keys().filter_map(|key| store.entry_end(key)).collect();
         record_ends.extend(store.ballot_end());
 
-        if self.dir.rot_record(label, record_ends) {
+        if self.dir.rot_record(name, record_ends) {
             self.faults.rotten.insert(id);
             self.expose_reads(id, false);
             self.note_fault(Some(id), "rotten record", true, sink);
@@ -97,7 +97,7 @@ impl World {
     /// replaced that file.
     pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
         if self.faults.rotten.remove(&id) {
-            self.dir.disk_of(&self.hosts.label(id)).take_rot()
+            self.dir.disk_of(&self.hosts.name(id)).take_rot()
         } else {
             None
         }
@@ -123,7 +123,7 @@ impl World {
     #[cold]
     fn expose_faulty_reads(&mut self, id: NodeId, are_exposed: bool) {
         if self.faults.disk_failures.contains_key(&id) || self.faults.rotten.contains(&id) {
-            self.dir.disk_of(&self.hosts.label(id)).hide_read_faults(!are_exposed);
+            self.dir.disk_of(&self.hosts.name(id)).hide_read_faults(!are_exposed);
         }
     }
 }

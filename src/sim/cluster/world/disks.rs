@@ -33,8 +33,8 @@ pub(crate) struct ClusterDir {
 impl ClusterConfig {
     /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory,
     /// because the same seed must print the same bytes.
-    pub(crate) fn host_id(&self, label: &str) -> u64 {
-        wal_identity(uid_of_seed(self.seed), label).uid
+    pub(crate) fn host_id(&self, name: &str) -> u64 {
+        wal_identity(uid_of_seed(self.seed), name).uid
     }
 }
 
@@ -57,13 +57,13 @@ impl ClusterDir {
             has_zones: config.zones.count() > 1,
         };
 
-        let (directory, labels) = match backing {
+        let (directory, names) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &new_manifest)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &new_manifest)?,
             Backing::Directory { locked, replicas, vnodes, .. } => {
-                let (directory, labels) = Directory::open_locked(locked, &new_manifest)?;
+                let (directory, names) = Directory::open_locked(locked, &new_manifest)?;
                 directory.check_flags(replicas, vnodes)?;
-                (directory, labels)
+                (directory, names)
             }
         };
         config.replicas = directory.format.replicas;
@@ -76,7 +76,7 @@ impl ClusterDir {
             lost_names: None,
             crash_rng: RngStreams::new(config.seed).stream("crash"),
         };
-        Ok((dir, labels))
+        Ok((dir, names))
     }
 
     /// Reads the number of power losses of each node in earlier sessions.
@@ -95,19 +95,19 @@ impl ClusterDir {
         }
 
         self.power_losses.clear();
-        for (label, boot_id) in logged_boot_ids {
+        for (name, boot_id) in logged_boot_ids {
             // A boot id is one more than the count, so the full id counts one further power loss.
             let count = if was_closed { (boot_id as u64).wrapping_sub(1) } else { boot_id as u64 };
-            self.power_losses.insert(label.to_owned(), count);
+            self.power_losses.insert(name.to_owned(), count);
         }
         // The cluster must open on a full disk. The next session then makes the same assumption.
         let _ = self.save_power_losses();
         Ok(())
     }
 
-    /// Writes the note, durably. Each line holds a label and the number of its power losses.
+    /// Writes the note, durably. Each line holds a name and the number of its power losses.
     pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
-        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
+        let lines = self.power_losses.iter().map(|(name, count)| format!("{name} {count}\n"));
         self.directory.write_checked_note(Note::Boots, &lines.collect::<String>())
     }
 
@@ -117,76 +117,76 @@ impl ClusterDir {
     }
 
     /// Returns a node's own disk wrapper.
-    pub(crate) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
+    pub(crate) fn disk_of(&mut self, name: &str) -> Arc<FaultyDisk> {
         let shared = self.disk();
         Arc::clone(
-            self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))),
+            self.disks.entry(name.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))),
         )
     }
 
     /// Returns the boot id of a node's machine. It changes with each power loss.
-    pub(crate) fn boot_id(&self, label: &str) -> u128 {
-        1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
+    pub(crate) fn boot_id(&self, name: &str) -> u128 {
+        1 + u128::from(self.power_losses.get(name).copied().unwrap_or_default())
     }
 
     /// Gives a node's machine a new boot id, durably, because the node may restart in another
     /// session.
-    fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
-        let count = self.power_losses.entry(label.to_owned()).or_default();
+    fn count_power_loss(&mut self, name: &str) -> Result<(), StorageError> {
+        let count = self.power_losses.entry(name.to_owned()).or_default();
         // The count was read from a file, so it may be any number.
         *count = count.wrapping_add(1);
         self.save_power_losses()
     }
 
     /// Returns the identifier in the headers of a node's log.
-    pub(crate) fn uid(&self, label: &str) -> u64 {
-        self.directory.wal_identity(label).uid
+    pub(crate) fn uid(&self, name: &str) -> u64 {
+        self.directory.wal_identity(name).uid
     }
 
     /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
-    pub(crate) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
-        self.disks.remove(label);
-        self.directory.remove_node(label)
+    pub(crate) fn remove(&mut self, name: &str) -> Result<(), StorageError> {
+        self.disks.remove(name);
+        self.directory.remove_node(name)
     }
 
     /// Moves aside a directory that has the name of a new node.
-    pub(crate) fn vacate(&mut self, label: &str) -> Result<(), StorageError> {
-        if self.directory.vacate(label)? {
-            self.disks.remove(label);
+    pub(crate) fn vacate(&mut self, name: &str) -> Result<(), StorageError> {
+        if self.directory.vacate(name)? {
+            self.disks.remove(name);
         }
         Ok(())
     }
 
     /// Returns the number of bytes of a node's file that would survive a power loss.
-    pub(crate) fn synced(&self, label: &str, file: &str) -> Option<u64> {
-        self.disks.get(label)?.synced(file).ok()
+    pub(crate) fn synced(&self, name: &str, file: &str) -> Option<u64> {
+        self.disks.get(name)?.synced(file).ok()
     }
 
     /// Returns the store that a node would recover if it lost power now, or `None` if it would
     /// refuse to start.
     pub(crate) fn after_power_loss(
         &self,
-        label: &str,
+        name: &str,
         options: StoreOptions,
     ) -> Option<(Store, RecoveredState)> {
-        self.recover_image(self.disks.get(label)?, label, options)
+        self.recover_image(self.disks.get(name)?, name, options)
     }
 
     /// Returns the store that a node that is down would recover, or `None` if it would refuse to
     /// start.
-    pub(crate) fn after_restart(&self, label: &str, options: StoreOptions) -> Option<Store> {
+    pub(crate) fn after_restart(&self, name: &str, options: StoreOptions) -> Option<Store> {
         // A new wrapper counts all bytes as synced.
-        self.recover_image(&FaultyDisk::new(self.disk()), label, options).map(|(store, _)| store)
+        self.recover_image(&FaultyDisk::new(self.disk()), name, options).map(|(store, _)| store)
     }
 
     fn recover_image(
         &self,
         disk: &FaultyDisk,
-        label: &str,
+        name: &str,
         options: StoreOptions,
     ) -> Option<(Store, RecoveredState)> {
-        let image = disk.durable_image(label).ok()?;
-        let identity = self.directory.wal_identity(label);
+        let image = disk.durable_image(name).ok()?;
+        let identity = self.directory.wal_identity(name);
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..options }).ok()
     }
@@ -194,8 +194,8 @@ impl ClusterDir {
 
 /// Parses a line of [`ClusterDir::save_power_losses`].
 fn parse_power_losses(line: &str) -> Option<(String, u64)> {
-    let (label, count) = line.split_once(' ')?;
-    Some((label.to_owned(), count.parse().ok()?))
+    let (name, count) = line.split_once(' ')?;
+    Some((name.to_owned(), count.parse().ok()?))
 }
 
 /// Returns the id of a cluster that has no real directory.
@@ -204,8 +204,8 @@ fn uid_of_seed(seed: u64) -> u64 {
 }
 
 /// Returns the note for a node that has left, but whose files could not be deleted.
-pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
+pub(crate) fn files_remain(name: &str, why: &StorageError) -> String {
     format!(
-        "{label} has left, but its files could not be removed (the next start tries again): {why}"
+        "{name} has left, but its files could not be removed (the next start tries again): {why}"
     )
 }

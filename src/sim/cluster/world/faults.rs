@@ -139,19 +139,19 @@ impl Faults {
     pub fn active_on(&self, id: NodeId, hosts: &Hosts) -> Vec<Fault> {
         let mut faults = Vec::new();
         if self.is_paused(id) {
-            faults.push(Fault::Pause { node: hosts.label(id) });
+            faults.push(Fault::Pause { node: hosts.name(id) });
         }
         if let Some(&factor) = self.slow.get(&id) {
-            faults.push(Fault::Slow { node: hosts.label(id), factor });
+            faults.push(Fault::Slow { node: hosts.name(id), factor });
         }
         if let Some(&us) = self.skew.get(&id) {
-            faults.push(Fault::Skew { node: hosts.label(id), us });
+            faults.push(Fault::Skew { node: hosts.name(id), us });
         }
         if let Some(&fault) = self.disks.get(&id) {
-            faults.push(Fault::Disk { node: hosts.label(id), fault: Some(fault) });
+            faults.push(Fault::Disk { node: hosts.name(id), fault: Some(fault) });
         }
         if let Some(&ScheduledKill { at, power_loss }) = self.kills.get(&id) {
-            faults.push(Fault::ScheduledKill { node: hosts.label(id), at, power_loss });
+            faults.push(Fault::ScheduledKill { node: hosts.name(id), at, power_loss });
         }
         faults
     }
@@ -265,11 +265,11 @@ impl World {
         let mut seen_nodes = BTreeSet::new();
         for side in sides {
             let mut nodes = BTreeSet::new();
-            for label in side {
-                nodes.insert(self.hosts.find(label)?);
+            for name in side {
+                nodes.insert(self.hosts.find(name)?);
             }
             if let Some(&duplicate) = nodes.intersection(&seen_nodes).next() {
-                return Err(Error::TwoSides { label: self.hosts.label(duplicate) });
+                return Err(Error::TwoSides { label: self.hosts.name(duplicate) });
             }
             seen_nodes.extend(&nodes);
             partition.sides.push(nodes);
@@ -282,7 +282,7 @@ impl World {
 
         let mut report = self.fault_report(partition_fault(&partition, &self.hosts), true);
         let bystanders = self.hosts.ids().filter(|id| !partition.contains(**id));
-        report.bystanders = self.hosts.labels_of(bystanders);
+        report.bystanders = self.hosts.names_of(bystanders);
         Ok(report)
     }
 
@@ -331,12 +331,12 @@ impl World {
     /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
     pub(crate) fn slow(
         &mut self,
-        label: &str,
+        name: &str,
         factor: f64,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
-        let id = if is_on { self.hosts.find_running(label)? } else { self.hosts.find(label)? };
+        let id = if is_on { self.hosts.find_running(name)? } else { self.hosts.find(name)? };
 
         if is_on {
             self.faults.slow.insert(id, factor);
@@ -347,7 +347,7 @@ impl World {
         let amount = millionths(factor);
         self.note_fault_amount(Some(id), "slow", amount, Some(FaultUnit::Factor), is_on, sink);
 
-        let mut report = self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on);
+        let mut report = self.fault_report(Fault::Slow { node: name.to_owned(), factor }, is_on);
         if !is_on {
             report.notes.extend(self.disk_note(id));
         }
@@ -357,15 +357,15 @@ impl World {
     /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
     pub(crate) fn skew(
         &mut self,
-        label: &str,
+        name: &str,
         us: i64,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
         let is_on = us != 0;
-        let id = if is_on { self.hosts.find_running(label)? } else { self.hosts.find(label)? };
+        let id = if is_on { self.hosts.find_running(name)? } else { self.hosts.find(name)? };
         self.set_clock(id, us, sink);
 
-        let mut report = self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on);
+        let mut report = self.fault_report(Fault::Skew { node: name.to_owned(), us }, is_on);
         if is_on {
             report.notes.extend(self.stopped_clock_note(id));
         } else {
@@ -425,11 +425,11 @@ impl World {
     /// Implements [`Cluster::set_disk`](crate::cluster::Cluster::set_disk).
     pub(crate) fn set_disk(
         &mut self,
-        label: &str,
+        name: &str,
         fault: Option<DiskFault>,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
-        let id = self.hosts.find(label)?;
+        let id = self.hosts.find(name)?;
         let is_on = fault.is_some();
 
         if let Some(fault) = fault {
@@ -451,7 +451,7 @@ impl World {
         };
         self.note_fault(Some(id), kind, is_on, sink);
 
-        let mut report = self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on);
+        let mut report = self.fault_report(Fault::Disk { node: name.to_owned(), fault }, is_on);
         if !is_on {
             report.notes.extend(self.disk_note(id));
         }
@@ -460,7 +460,7 @@ impl World {
 
     /// Passes a node's disk fault to its disk wrapper.
     pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
-        let disk = self.dir.disk_of(&self.hosts.label(id));
+        let disk = self.dir.disk_of(&self.hosts.name(id));
         disk.clear_faults();
         if let Some(failure) = self.faults.disk_failures.get(&id) {
             failure.apply(&disk);
@@ -478,37 +478,33 @@ impl World {
 /// Pauses.
 impl World {
     /// Implements [`Cluster::pause`](crate::cluster::Cluster::pause).
-    pub(crate) fn pause(
-        &mut self,
-        label: &str,
-        sink: &mut impl Sink,
-    ) -> Result<FaultReport, Error> {
-        let id = self.hosts.find_running(label)?;
+    pub(crate) fn pause(&mut self, name: &str, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+        let id = self.hosts.find_running(name)?;
         if self.faults.is_paused(id) {
-            return Err(Error::NodePaused { label: label.to_owned() });
+            return Err(Error::NodePaused { label: name.to_owned() });
         }
 
         self.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", true, sink);
         self.clients.orphan(id, self.now, &mut self.queue);
-        Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
+        Ok(self.fault_report(Fault::Pause { node: name.to_owned() }, true))
     }
 
     /// Ends the pause of a node. Also returns the events that have waited for it, which the caller
     /// must play at once.
     pub(crate) fn resume(
         &mut self,
-        label: &str,
+        name: &str,
         sink: &mut impl Sink,
     ) -> Result<(FaultReport, Vec<SimEvent>), Error> {
-        let id = self.hosts.find_running(label)?;
+        let id = self.hosts.find_running(name)?;
         let Some(inbox) = self.faults.paused.remove(&id) else {
-            return Err(Error::NotPaused { label: label.to_owned() });
+            return Err(Error::NotPaused { label: name.to_owned() });
         };
         let messages = inbox.messages as u64;
         self.note_fault_amount(Some(id), "pause", messages, None, false, sink);
 
-        let mut report = self.fault_report(Fault::Pause { node: label.to_owned() }, false);
+        let mut report = self.fault_report(Fault::Pause { node: name.to_owned() }, false);
         report.waited = Some(messages);
         Ok((report, inbox.events))
     }
@@ -559,15 +555,15 @@ impl World {
     /// still arrive.
     pub(crate) fn kill_at(
         &mut self,
-        label: &str,
+        name: &str,
         at: KillStage,
         power_loss: bool,
         sink: &mut impl Sink,
     ) -> Result<FaultReport, Error> {
-        let id = self.hosts.find_running(label)?;
+        let id = self.hosts.find_running(name)?;
         self.faults.kills.insert(id, ScheduledKill { at, power_loss });
         self.note_fault(Some(id), at.description(), true, sink);
-        Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
+        Ok(self.fault_report(Fault::ScheduledKill { node: name.to_owned(), at, power_loss }, true))
     }
 
     /// Schedules the kills that wait for `stage`, which a ring change has just reached.
@@ -793,10 +789,10 @@ impl World {
     /// Returns a note if a fault has stopped a node's log, or has left its disk busy for a second
     /// or more.
     pub(crate) fn disk_note(&self, id: NodeId) -> Option<String> {
-        let label = self.hosts.label(id);
+        let name = self.hosts.name(id);
         if self.hosts.wal_error(id).is_some() {
             return Some(format!(
-                "the log of {label} accepts no writes until you run `restart {label}`"
+                "the log of {name} accepts no writes until you run `restart {name}`"
             ));
         }
         let seconds = self.disk_busy_for(id).as_micros() / Duration::SECOND.as_micros();
@@ -804,7 +800,7 @@ impl World {
             return None;
         }
         Some(format!(
-            "{label} is still busy with a slow disk write; `advance {}s` lets it finish",
+            "{name} is still busy with a slow disk write; `advance {}s` lets it finish",
             seconds + 1
         ))
     }

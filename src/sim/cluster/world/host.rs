@@ -26,7 +26,7 @@ use super::queue::EventId;
 ///   sent.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
-    pub(crate) label: Arc<str>,
+    pub(crate) name: Arc<str>,
     pub(crate) process: Option<HostProcess>,
     /// Counts the processes started here. A process ignores the events of earlier generations.
     pub(crate) generation: u64,
@@ -138,5 +138,5 @@ impl HostProcess {
 }
 
 pub(crate) fn is_in_own_topology(node: &Node) -> bool {
-    node.replica().topology().label(node.id()).is_some()
+    node.replica().topology().name(node.id()).is_some()
 }

@@ -1,4 +1,4 @@
-//! All hosts of a cluster, and what can be seen on them: labels, processes, beliefs and data.
+//! All hosts of a cluster, and what can be seen on them: names, processes, beliefs and data.
 //!
 //! These queries take no virtual time and change nothing. A query that also needs the clock, the
 //! committed topology or the faults belongs to the [`World`](super::World).
@@ -18,24 +18,24 @@ use kvsim_core::types::{Entry, ErrorCode, Key, NodeId, TokenRange, Value, Versio
 
 use super::host::{Host, HostProcess};
 use super::node_map::NodeMap;
-use crate::api::recording::Label;
+use crate::api::recording::NodeName;
 use crate::api::{Absence, Error};
 
 /// The hosts, ordered by node id.
 ///
-/// Every host has an entry in `labels`, and that entry stays when the host is removed.
+/// Every host has an entry in `names`, and that entry stays when the host is removed.
 #[derive(Debug, Default)]
 pub struct Hosts {
     hosts: NodeMap<Host>,
-    /// The label of every node that ever existed, for the trace.
-    labels: NodeMap<Arc<str>>,
+    /// The name of every node that ever existed, for the trace.
+    names: NodeMap<Arc<str>>,
 }
 
 impl Hosts {
     /// Adds a host that is down.
     pub(super) fn insert(&mut self, member: &Member) {
-        self.labels.insert(member.id, Arc::clone(&member.label));
-        self.hosts.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
+        self.names.insert(member.id, Arc::clone(&member.name));
+        self.hosts.insert(member.id, Host { name: Arc::clone(&member.name), ..Host::default() });
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {
@@ -88,80 +88,80 @@ impl Hosts {
     }
 }
 
-/// Labels.
+/// Names.
 impl Hosts {
-    /// Returns the label of every node that ever existed.
-    pub(crate) fn labels(&self) -> &NodeMap<Arc<str>> {
-        &self.labels
+    /// Returns the name of every node that ever existed.
+    pub(crate) fn names(&self) -> &NodeMap<Arc<str>> {
+        &self.names
     }
 
-    /// Returns the label of a node, or its id if it never had a host.
-    pub fn label(&self, node: NodeId) -> String {
-        match self.labels.get(&node) {
-            Some(label) => String::from(&**label),
+    /// Returns the name of a node, or its id if it never had a host.
+    pub fn name(&self, node: NodeId) -> String {
+        match self.names.get(&node) {
+            Some(name) => String::from(&**name),
             None => node.0.to_string(),
         }
     }
 
-    pub(crate) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
-        nodes.into_iter().map(|node| self.label(*node)).collect()
+    pub(crate) fn names_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+        nodes.into_iter().map(|node| self.name(*node)).collect()
     }
 
-    pub(crate) fn shared_label(&self, node: NodeId) -> Label {
-        self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
+    pub(crate) fn shared_name(&self, node: NodeId) -> NodeName {
+        self.names.get(&node).cloned().unwrap_or_else(|| self.name(node).into())
     }
 
-    pub(crate) fn shared_labels(&self, nodes: &[NodeId]) -> Vec<Label> {
-        nodes.iter().map(|node| self.shared_label(*node)).collect()
+    pub(crate) fn shared_names(&self, nodes: &[NodeId]) -> Vec<NodeName> {
+        nodes.iter().map(|node| self.shared_name(*node)).collect()
     }
 
-    /// Returns the labels of all nodes, sorted.
+    /// Returns the names of all nodes, sorted.
     pub(crate) fn members(&self) -> Vec<String> {
-        let mut labels = self.labels_of(self.ids());
-        labels.sort_unstable();
-        labels
+        let mut names = self.names_of(self.ids());
+        names.sort_unstable();
+        names
     }
 
-    /// Returns the labels of the nodes that are down.
+    /// Returns the names of the nodes that are down.
     pub fn down_nodes(&self) -> Vec<String> {
-        self.labels_of(self.ids().filter(|id| self.is_down(**id)))
+        self.names_of(self.ids().filter(|id| self.is_down(**id)))
     }
 
-    /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
+    /// Returns the names of the nodes that a forced removal has given up, and not removed yet.
     pub(crate) fn given_up(&self) -> Vec<String> {
-        self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
+        self.names_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
     }
 
-    /// Returns the node with exactly this label, or E133.
-    pub(crate) fn find(&self, label: &str) -> Result<NodeId, Error> {
-        match self.iter().find(|(_, host)| *host.label == *label) {
+    /// Returns the node with exactly this name, or E133.
+    pub(crate) fn find(&self, name: &str) -> Result<NodeId, Error> {
+        match self.iter().find(|(_, host)| *host.name == *name) {
             Some((id, _)) => Ok(*id),
-            None => Err(Error::UnknownNode { label: label.to_owned(), known: self.members() }),
+            None => Err(Error::UnknownNode { label: name.to_owned(), known: self.members() }),
         }
     }
 
     /// Like [`Hosts::find`], but returns E136 if the node is down.
-    pub(crate) fn find_running(&self, label: &str) -> Result<NodeId, Error> {
-        let id = self.find(label)?;
-        if self.is_down(id) { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(id) }
+    pub(crate) fn find_running(&self, name: &str) -> Result<NodeId, Error> {
+        let id = self.find(name)?;
+        if self.is_down(id) { Err(Error::NodeDown { label: name.to_owned() }) } else { Ok(id) }
     }
 
     /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that
     /// does not serve.
-    pub(crate) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
-        let id = self.find(label)?;
+    pub(crate) fn find_coordinator(&self, name: &str) -> Result<NodeId, Error> {
+        let id = self.find(name)?;
         match self.get(id) {
             Some(host) if host.is_retiring => {
-                Err(Error::UnknownNode { label: label.into(), known: self.members() })
+                Err(Error::UnknownNode { label: name.into(), known: self.members() })
             }
             Some(host) if host.is_serving() => Ok(id),
-            _ => Err(Error::NodeDown { label: label.to_owned() }),
+            _ => Err(Error::NodeDown { label: name.to_owned() }),
         }
     }
 
     /// Returns the error for a command that the rules of administration refuse.
     pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
-        outcome::rejected(rejection, &|node| self.label(node))
+        outcome::rejected(rejection, &|node| self.name(node))
     }
 }
 
@@ -187,9 +187,9 @@ impl Hosts {
         self.iter().filter_map(|(id, host)| Some((*id, host.process.as_ref()?)))
     }
 
-    /// Returns the nodes that are up, each with its label.
+    /// Returns the nodes that are up, each with its name.
     pub(crate) fn running(&self) -> impl Iterator<Item = (NodeId, &str, &HostProcess)> {
-        self.iter().filter_map(|(id, host)| Some((*id, &*host.label, host.process.as_ref()?)))
+        self.iter().filter_map(|(id, host)| Some((*id, &*host.name, host.process.as_ref()?)))
     }
 
     /// Returns true if a node has no process.
@@ -247,7 +247,7 @@ impl Hosts {
         }
 
         // If all nodes are down, a full disk is not the reason why nothing can be written.
-        let names: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
+        let names: Vec<String> = self.processes().map(|(id, _)| self.name(id)).collect();
         if names.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes: names }) }
     }
 
@@ -257,8 +257,8 @@ impl Hosts {
     }
 
     /// Returns true if a node is up and has a backup with its present topology.
-    pub fn has_current_backup(&self, label: &str) -> bool {
-        let Ok(id) = self.find(label) else { return false };
+    pub fn has_current_backup(&self, name: &str) -> bool {
+        let Ok(id) = self.find(name) else { return false };
         let Some(Host { backup: Some((epoch, _)), process: Some(process), .. }) = self.get(id)
         else {
             return false;

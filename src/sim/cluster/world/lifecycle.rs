@@ -68,16 +68,16 @@ impl World {
     /// Cuts the power of a node that is up. Returns the number of bytes that it had not synced.
     pub(crate) fn cut_power(&mut self, id: NodeId, sink: &mut impl Sink) -> Result<u64, Error> {
         self.crash(id, Crash::PowerLoss, sink);
-        let unsynced_bytes = self.dir.cut_power(&self.hosts.label(id))?;
+        let unsynced_bytes = self.dir.cut_power(&self.hosts.name(id))?;
         self.apply_disk_fault(id);
         Ok(unsynced_bytes)
     }
 
     /// Implements [`Rig::back_up`](crate::cluster::Rig::back_up).
-    pub(crate) fn back_up(&mut self, label: &str) -> Result<(), Error> {
-        let id = self.hosts.find_running(label)?;
-        let image = self.dir.disk_of(label).durable_image(label);
-        let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
+    pub(crate) fn back_up(&mut self, name: &str) -> Result<(), Error> {
+        let id = self.hosts.find_running(name)?;
+        let image = self.dir.disk_of(name).durable_image(name);
+        let files = image.map_err(|error| StorageError::writing(name, &error))?.dump();
 
         let mark = self.hosts.process(id).and_then(|process| process.replica().mark());
         if let Some(host) = self.hosts.get_mut(id) {
@@ -93,7 +93,7 @@ impl World {
         damage: DiskCorruption,
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
-        let label = &self.hosts.label(id);
+        let name = &self.hosts.name(id);
         self.begin_damage(id, sink);
 
         if damage == DiskCorruption::Backup {
@@ -104,12 +104,12 @@ impl World {
 
         let backup = self.hosts.get(id).and_then(|host| host.backup.as_ref());
         let files = backup.map(|(_, files)| files);
-        let result = self.dir.corrupt(label, damage, files, self.store_options());
+        let result = self.dir.corrupt(name, damage, files, self.store_options());
         self.apply_disk_fault(id);
 
         // The files may be damaged even if a step has failed.
         sink.observe(self, Observation::Damaged { node: id, damage });
-        result.map_err(|error| StorageError::writing(label, &error).into())
+        result.map_err(|error| StorageError::writing(name, &error).into())
     }
 
     /// Notes that a node has restarted. Returns true if it has not detected that its disk was
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Returns the configuration of a node that starts from its log alone.
-    pub(crate) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
+    pub(crate) fn node_config(&mut self, id: NodeId, name: &str) -> NodeConfig {
         let generation = self.hosts.get(id).map_or(0, |host| host.generation);
         // Generations begin anew in each session. With an earlier run's random numbers, a node
         // could repeat its versions.
@@ -166,10 +166,10 @@ impl World {
         };
 
         NodeConfig {
-            disk: self.dir.disk_of(label),
+            disk: self.dir.disk_of(name),
             id,
-            label: label.into(),
-            uid: self.dir.uid(label),
+            name: name.into(),
+            uid: self.dir.uid(name),
             store: self.store_options(),
             opened: None,
             topology: self.empty_topology(),
@@ -180,7 +180,7 @@ impl World {
             newest_term: None,
             is_alone: false,
             witness: Witness::default(),
-            boot: self.dir.boot_id(label),
+            boot: self.dir.boot_id(name),
             is_first: generation == 0 && self.reopened_after.is_none(),
             rng: self.streams.stream(&stream),
         }
@@ -235,7 +235,7 @@ impl World {
     pub(crate) fn remove_former_members(&mut self, sink: &mut impl Sink) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
-        let former_members = self.hosts.ids_where(|id, _| self.topology.label(id).is_none());
+        let former_members = self.hosts.ids_where(|id, _| self.topology.name(id).is_none());
 
         // The files of the last node must stay until the directory records that it has no nodes.
         // Otherwise the next opening would ask for them.
@@ -250,9 +250,9 @@ impl World {
 
             // This closes the files before they are deleted.
             self.end_process(id, sink);
-            let Some(Host { label, .. }) = self.hosts.remove(id) else { continue };
-            if may_delete && let Err(why) = self.dir.remove(&label) {
-                notes.push(files_remain(&label, &why));
+            let Some(Host { name, .. }) = self.hosts.remove(id) else { continue };
+            if may_delete && let Err(why) = self.dir.remove(&name) {
+                notes.push(files_remain(&name, &why));
             }
             sink.observe(self, Observation::HostRemoved(id));
         }
@@ -269,7 +269,7 @@ impl World {
         let mut result = Ok(());
         for host in self.hosts.values() {
             let Some(process) = &host.process else { continue };
-            if let Err((file, error)) = self.dir.disk_of(&host.label).sync_inner() {
+            if let Err((file, error)) = self.dir.disk_of(&host.name).sync_inner() {
                 let store = process.replica().store();
                 let is_first_failure = store.failure().is_none();
                 // The log stops after a failed sync, because a later success would prove nothing.
@@ -347,9 +347,9 @@ impl World {
         }
 
         let mut wals = BTreeMap::new();
-        for (_, label, process) in self.hosts.running() {
+        for (_, name, process) in self.hosts.running() {
             if let Some(state) = process.replica().synced_state() {
-                wals.insert(label.to_owned(), state);
+                wals.insert(name.to_owned(), state);
             }
         }
         self.dir.directory.note_closed(&wals, Some(self.now));
@@ -359,17 +359,17 @@ impl World {
     /// a note for the operator.
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
-    pub(crate) fn replace_log(&self, label: &str) -> Result<String, Error> {
-        self.dir.directory.replace_missing_wal(label, self.config.recover_prefix)?;
-        Ok(directory::missing_wal_note(label))
+    pub(crate) fn replace_log(&self, name: &str) -> Result<String, Error> {
+        self.dir.directory.replace_missing_wal(name, self.config.recover_prefix)?;
+        Ok(directory::missing_wal_note(name))
     }
 
     /// Calls [`World::replace_log`] if a node has no log.
-    pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
-        if Wal::exists(&*self.dir.disk(), label)? {
+    pub(crate) fn replace_log_if_missing(&self, name: &str) -> Result<Option<String>, Error> {
+        if Wal::exists(&*self.dir.disk(), name)? {
             Ok(None)
         } else {
-            self.replace_log(label).map(Some)
+            self.replace_log(name).map(Some)
         }
     }
 }

@@ -15,7 +15,7 @@ impl ClusterDir {
     pub(crate) fn synced_sequence(&self, host: &Host, follower: &WalFollower) -> u64 {
         match &host.process {
             Some(process) => process.replica().store().synced_sequence(),
-            None => follower.last_within(&*self.disk(), |file| self.synced(&host.label, file)),
+            None => follower.last_within(&*self.disk(), |file| self.synced(&host.name, file)),
         }
     }
 }
@@ -31,7 +31,7 @@ impl Host {
         let mut records = Vec::new();
         // A kill leaves the files as they are.
         if is_power_loss && progress.synced < progress.written {
-            let identity = dir.directory.wal_identity(&self.label);
+            let identity = dir.directory.wal_identity(&self.name);
             let written = WalFollower::default().read(&*dir.disk(), &identity, MAX_RECORDS);
             records.extend(written.last);
         }

@@ -328,7 +328,7 @@ impl Network {
     pub(crate) fn bystander_note(&self, id: NodeId, hosts: &Hosts) -> Option<String> {
         let partition = self.partitions(hosts).find(|partition| !partition.contains(id))?;
         let fault = partition_fault(&partition, hosts);
-        Some(format!("{} can talk to all sides of `{fault}`", hosts.label(id)))
+        Some(format!("{} can talk to all sides of `{fault}`", hosts.name(id)))
     }
 
     /// Returns the active partitions, with all their sides.
@@ -348,9 +348,9 @@ fn with_other_side(partition: &Partition, hosts: &Hosts) -> Partition {
     complete
 }
 
-/// Describes a partition by the labels of its nodes.
+/// Describes a partition by the names of its nodes.
 pub(super) fn partition_fault(partition: &Partition, hosts: &Hosts) -> Fault {
-    let sides = partition.sides.iter().map(|side| hosts.labels_of(side)).collect();
+    let sides = partition.sides.iter().map(|side| hosts.names_of(side)).collect();
     Fault::Partition { sides, is_one_way: partition.is_one_way }
 }
 

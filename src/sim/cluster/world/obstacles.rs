@@ -16,7 +16,7 @@ impl World {
             self.network.cuts().iter().flat_map(|(from, to)| [*from, *to]).collect();
 
         let nodes = self.hosts.ids().map(|&id| {
-            let name = self.hosts.label(id);
+            let name = self.hosts.name(id);
             NodeObstacles {
                 is_member: self.ring_members().iter().any(|member| member.id == id),
                 is_down: self.hosts.is_down(id),

@@ -154,7 +154,7 @@ fn pre_vote_needs_a_new_term_a_current_candidate_and_no_leader() {
 fn campaign_needs_pre_votes() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
-    scene.cluster.kill(&scene.cluster.world_view().hosts.label(leader)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().hosts.name(leader)).unwrap();
     scene.cluster.advance(Duration::from_secs(5));
     let next = scene.cluster.world_view().ready_leader().unwrap();
     assert!(scene.cluster.world_view().hosts.term_of(follower) > term);
@@ -476,7 +476,7 @@ fn silence_needs_a_fault() {
     });
     scene.finds("AV-2", "calls the second silent");
 
-    scene.cluster.kill(&scene.cluster.world_view().hosts.label(follower)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().hosts.name(follower)).unwrap();
     scene.observe(Observation::ChangeEnded {
         leader,
         origin: &ChangeOrigin::Resumed,
@@ -545,11 +545,11 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
 
 /// Leaves `keeper` with a hint for node A, which it believes alive.
 fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
-    let label = cluster.world_view().hosts.label(keeper);
-    cluster.partition(&[vec![label.clone()], vec!["a".to_owned()]], false).unwrap();
+    let name = cluster.world_view().hosts.name(keeper);
+    cluster.partition(&[vec![name.clone()], vec!["a".to_owned()]], false).unwrap();
     let options = RequestOptions {
         level: Some(Level::One),
-        via: Some(label.clone()),
+        via: Some(name.clone()),
         ..RequestOptions::default()
     };
     cluster.put(key.bytes(), b"again", &options).unwrap();
@@ -561,7 +561,7 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
     cluster
         .rig()
         .set_trap(Trap {
-            node: label,
+            node: name,
             event: TrapEvent::Message(MessageKind::Hint),
             nth: 1,
             effect: TrapEffect::Lose,

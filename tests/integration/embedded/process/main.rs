@@ -24,8 +24,8 @@ fn open(path: &Path) -> KeyValueStore {
 
 /// Three servers and a key on each.
 fn fill(store: &KeyValueStore) {
-    for label in ["a", "b", "c"] {
-        store.add_server(label).unwrap();
+    for name in ["a", "b", "c"] {
+        store.add_server(name).unwrap();
     }
     store.set("apple", "red").unwrap();
 }

@@ -125,10 +125,10 @@ impl Scripted for Cluster {
 
 impl Cluster {
     fn start(&mut self, id: u32, contact: u32, incarnation: u64) {
-        let (label, known, options) =
+        let (name, known, options) =
             (format!("n{id}").into(), [(NodeId(contact), None)], MembershipOptions::default());
         self.nodes
-            .insert(id, Membership::new(NodeId(id), label, incarnation, known, options, self.now));
+            .insert(id, Membership::new(NodeId(id), name, incarnation, known, options, self.now));
     }
 
     fn sync(&mut self, id: u32) {

@@ -90,9 +90,9 @@ impl World {
         self.lives += 1;
         let known = known.iter().map(|known| (NodeId(*known), None));
         let incarnation = self.disks.get(&node).copied().unwrap_or(0);
-        let label = Arc::from(format!("n{node}"));
+        let name = Arc::from(format!("n{node}"));
         let membership =
-            Membership::new(NodeId(node), label, incarnation, known, self.options, Time(self.now));
+            Membership::new(NodeId(node), name, incarnation, known, self.options, Time(self.now));
         let host = Host { membership, events: Vec::new(), life: self.lives, paused_until: 0 };
         self.hosts.insert(node, host);
         self.schedule(self.now, node, Happening::Wake);
@@ -258,7 +258,7 @@ impl World {
             let view = host.membership.view(Time(self.now));
             let seen: Vec<(u32, bool)> =
                 view.iter().map(|m| (m.node.0, m.state == MemberState::Up)).collect();
-            let doubted = view.iter().any(|m| m.state == MemberState::Suspect || m.label.is_none());
+            let doubted = view.iter().any(|m| m.state == MemberState::Suspect || m.name.is_none());
             incarnations.insert(view.iter().map(|m| m.incarnation).collect::<Vec<_>>());
             if seen != expected || doubted {
                 return false;

@@ -22,11 +22,7 @@ fn message() -> Gossip<'static> {
         first: NodeId(0),
         last: NodeId(u32::MAX),
     };
-    Gossip {
-        head,
-        labels: vec![(NodeId(2), "n2"), (NodeId(9), "rack-1.a")],
-        wants: vec![NodeId(7)],
-    }
+    Gossip { head, names: vec![(NodeId(2), "n2"), (NodeId(9), "rack-1.a")], wants: vec![NodeId(7)] }
 }
 
 fn decode(bytes: &[u8]) -> Result<(Gossip<'_>, Vec<MemberUpdate>), InvalidGossip> {
@@ -75,7 +71,7 @@ fn invalid_content_is_rejected() {
     assert_eq!(decode(&narrow.encode(&[update(9)])), Err(InvalidGossip::Content));
 
     let mut unprintable = message();
-    unprintable.labels = vec![(NodeId(1), "\u{1b}[31m")];
+    unprintable.names = vec![(NodeId(1), "\u{1b}[31m")];
     assert_eq!(decode(&unprintable.encode(&[])), Err(InvalidGossip::Content));
 }
 
@@ -100,11 +96,11 @@ fn largest_message_fits_limit() {
         MemberUpdate { node: NodeId(node), record, first_hand: true }
     };
     let updates: Vec<MemberUpdate> = (0..1_024).map(|n| most(u32::MAX - 2_000 + n)).collect();
-    let label: &'static str = "abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyzabcdefghijk";
+    let name: &'static str = "abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyzabcdefghijk";
     let mut message = message();
     message.head.sender = most(5);
-    message.labels = vec![(NodeId(u32::MAX), label); MAX_LABELS];
-    message.wants = vec![NodeId(u32::MAX); MAX_LABELS];
+    message.names = vec![(NodeId(u32::MAX), name); MAX_NAMES];
+    message.wants = vec![NodeId(u32::MAX); MAX_NAMES];
     let bytes = message.encode(&updates);
 
     assert!(bytes.len() <= MAX_MESSAGE_BYTES, "{}", bytes.len());

@@ -43,7 +43,7 @@ fn floors() -> Vec<RangeFloor> {
 
 /// Returns a topology with a ring change in progress.
 pub(super) fn topology() -> Arc<Topology> {
-    let member = |id, label: &str| Member::new(NodeId(id), label, 2);
+    let member = |id, name: &str| Member::new(NodeId(id), name, 2);
     let mut record = Topology::empty(3, 2).record().clone();
     record.epoch = EPOCH;
     record.next_node = NodeId(4);
@@ -57,7 +57,7 @@ pub(super) fn topology() -> Arc<Topology> {
 pub(super) fn book() -> PeerList {
     let listing = |node: u32, address: &str| PeerAddr {
         node: NodeId(node),
-        label: format!("node{node}"),
+        name: format!("node{node}"),
         address: address.to_owned(),
         since: Time(u64::MAX),
     };

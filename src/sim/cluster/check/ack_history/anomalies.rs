@@ -523,7 +523,7 @@ pub(in crate::cluster) fn loss_reports<'a>(
 pub(in crate::cluster) fn write_summary(world: &World, write: &TimedWrite) -> WriteSummary {
     let value = write.value.as_ref().map(|value| value.to_vec());
     let version = write.version;
-    let through = world.hosts.label(version.coordinator);
+    let through = world.hosts.name(version.coordinator);
     WriteSummary {
         version,
         is_deletion: write.is_tombstone(),

@@ -81,14 +81,14 @@ impl StateCheck<'_> {
 
     /// MEM-5: checks that each node has dropped exactly the corrupt gossip that it received.
     fn check_corrupt_gossip(&self, report: &mut CheckReport) {
-        let results = self.world.hosts.running().map(|(id, label, process)| {
+        let results = self.world.hosts.running().map(|(id, name, process)| {
             let notes = self.checkers.processes.get(&id);
             let received_count = notes.map_or(0, |notes| notes.corrupt_messages);
             let dropped_count = process.agent().membership().dropped();
             if received_count == dropped_count {
                 return None;
             }
-            let subject = format!("{label}: has received damaged gossip");
+            let subject = format!("{name}: has received damaged gossip");
             let found = format!("{dropped_count} messages dropped");
             Some(Violation::new(Invariant::Mem5, subject, found, received_count))
         });
@@ -148,8 +148,5 @@ fn check_chain(world: &World, report: &mut CheckReport) {
 }
 
 fn with_node_names(world: &World, findings: impl IntoIterator<Item = Violation>) -> Vec<Violation> {
-    findings
-        .into_iter()
-        .map(|finding| finding.with_labels(|node| world.hosts.label(node)))
-        .collect()
+    findings.into_iter().map(|finding| finding.with_labels(|node| world.hosts.name(node))).collect()
 }

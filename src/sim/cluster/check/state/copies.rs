@@ -77,14 +77,14 @@ impl StateCheck<'_> {
         };
 
         // Check each copy by itself, and count it.
-        for (id, label, process) in world.hosts.running() {
+        for (id, name, process) in world.hosts.running() {
             if !world.hosts.is_readable(id) {
                 continue;
             }
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
             let result = world.hosts.each_version(id, &mut |key, entry| {
-                self.check_copy(label, &key, &entry, cleared_before, &mut invalid);
+                self.check_copy(name, &key, &entry, cleared_before, &mut invalid);
                 if self.must_be_equal(&key) {
                     repaired_keys.insert(key.clone());
                 }
@@ -92,7 +92,7 @@ impl StateCheck<'_> {
             });
             report.violations.append(&mut invalid.cleared);
             if let Err(error) = result {
-                let subject = format!("{label}: reads its keys");
+                let subject = format!("{name}: reads its keys");
                 let found = format!("an error ({error})");
                 let violation =
                     Violation::new(Invariant::Move6, subject, found, "a readable store");
@@ -115,17 +115,17 @@ impl StateCheck<'_> {
         Some(())
     }
 
-    /// Checks that the node `label` may hold `entry` at all (KV-4, KV-6, KV-7).
+    /// Checks that the node `name` may hold `entry` at all (KV-4, KV-6, KV-7).
     fn check_copy(
         &self,
-        label: &str,
+        name: &str,
         key: &Key,
         entry: &Entry,
         cleared_before: Version,
         invalid: &mut InvalidCopies,
     ) {
         let violation = |invariant: Invariant, found: &str, expected: &str| {
-            let subject = format!("{label}: holds version {} of {}", entry.version, shown(key));
+            let subject = format!("{name}: holds version {} of {}", entry.version, shown(key));
             Violation::new(invariant, subject, found, expected)
         };
 
@@ -255,8 +255,8 @@ impl<'a> CopyCensus<'a> {
                 }
 
                 let replicas =
-                    world.hosts.labels_of(world.topology.replicas(key.token()).as_slice());
-                let subject = format!("{}: holds {}", world.hosts.label(id), shown(key));
+                    world.hosts.names_of(world.topology.replicas(key.token()).as_slice());
+                let subject = format!("{}: holds {}", world.hosts.name(id), shown(key));
                 let found = "a copy that it does not own";
                 let expected = format!("copies only on {}", replicas.join(" "));
                 violations.push(Violation::new(Invariant::Move6, subject, found, expected));
@@ -268,7 +268,7 @@ impl<'a> CopyCensus<'a> {
             let noun = if keys == 1 { "key" } else { "keys" };
             report
                 .notes
-                .push(format!("{} still has to hand over {keys} {noun}", world.hosts.label(id)));
+                .push(format!("{} still has to hand over {keys} {noun}", world.hosts.name(id)));
         }
     }
 
@@ -314,7 +314,7 @@ impl<'a> CopyCensus<'a> {
         let (id, version) = self.copies(key).find(|&(id, _)| {
             stale.contains(&id) && self.shows_value(id, key) && !self.is_overruled(id, key, deleted)
         })?;
-        let subject = format!("{}: shows a value of {}", world.hosts.label(id), shown(key));
+        let subject = format!("{}: shows a value of {}", world.hosts.name(id), shown(key));
         Some(Violation::new(
             Invariant::Kv7,
             subject,
@@ -373,7 +373,7 @@ impl<'a> CopyCensus<'a> {
         let mut copies = Vec::new();
         for node in self.readable_replicas(key) {
             let version = shown_version(self.version(node, key));
-            copies.push(format!("{version} on {}", self.world.hosts.label(node)));
+            copies.push(format!("{version} on {}", self.world.hosts.name(node)));
         }
         let subject = format!("the replicas of {} after a repair", shown(key));
         let found = copies.join(" and ");
@@ -497,7 +497,7 @@ impl<'a> CopyCensus<'a> {
     /// Describes an acknowledged write that no node holds (KV-1).
     fn lost_write(&self, key: &Key, write: &AckedWrite) -> Violation {
         let newest = self.copies(key).map(|(_, version)| version).max();
-        let holders = self.world.hosts.labels_of(write.confirmed().as_slice()).join(" ");
+        let holders = self.world.hosts.names_of(write.confirmed().as_slice()).join(" ");
         let subject = format!("the newest copy of {}", shown(key));
         let expected = format!("the acknowledged version {} (it was on {holders})", write.version);
         Violation::new(Invariant::Kv1, subject, shown_version(newest), expected)

@@ -35,12 +35,12 @@ impl StateCheck<'_> {
         let world = self.world;
         let newest = world.topology.epoch().0;
         let mut results = Vec::new();
-        for (_, label, process) in world.hosts.running() {
+        for (_, name, process) in world.hosts.running() {
             let topology = process.replica().topology();
             let epoch = topology.epoch().0;
             if epoch < newest && self.ring_change.is_none() {
                 report.notes.push(format!(
-                    "{label} has not caught up yet (it is at epoch {epoch}, the cluster at \
+                    "{name} has not caught up yet (it is at epoch {epoch}, the cluster at \
                      {newest})"
                 ));
             }
@@ -49,11 +49,11 @@ impl StateCheck<'_> {
             let is_same =
                 Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
             let violation = if epoch > newest {
-                let subject = format!("{label}: has adopted a topology");
+                let subject = format!("{name}: has adopted a topology");
                 let expected = format!("at most {newest}, the newest");
                 Some(Violation::new(Invariant::Ring7, subject, format!("epoch {epoch}"), expected))
             } else if epoch == newest && !is_same {
-                let subject = format!("{label}: is at epoch {epoch}");
+                let subject = format!("{name}: is at epoch {epoch}");
                 let expected = "the ring of that epoch";
                 Some(Violation::new(Invariant::Ring7, subject, "a different ring", expected))
             } else {
@@ -95,14 +95,14 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
     let mut violations = Vec::new();
     for &token in probes {
         let owners = naive.owners(token);
-        for (&id, label) in world.hosts.labels().iter() {
+        for (&id, name) in world.hosts.names().iter() {
             if world.topology.is_replica(id, token) != owners.contains(id) {
                 let (found, expected) = if owners.contains(id) {
                     ("no replica", "a replica")
                 } else {
                     ("a replica", "no replica")
                 };
-                let subject = format!("{label}: its role for token {:016x}", token.0);
+                let subject = format!("{name}: its role for token {:016x}", token.0);
                 violations.push(Violation::new(Invariant::Ring6, subject, found, expected));
             }
         }
@@ -184,7 +184,7 @@ fn check_last_join(
         let has_other_gained = gained.as_slice().iter().any(|node| *node != last.id);
         if has_other_gained || displaced.len() > gained.len() {
             let subject =
-                format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
+                format!("{}: joins and changes the replicas of token {:016x}", last.name, token.0);
             let expected =
                 format!("{} with at most one replaced by node {}", shown_ids(&before), last.id.0);
             violations.push(Violation::new(Invariant::Ring4, subject, shown_ids(&after), expected));
@@ -213,7 +213,7 @@ fn check_shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
         let deviation = (vnodes * (total - vnodes) / (total * total * (total + 1.0))).sqrt();
         // A single node has no deviation, so rounding errors need a margin of their own.
         if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
-            let subject = format!("{}: its share of the ring", member.label);
+            let subject = format!("{}: its share of the ring", member.name);
             violations.push(Violation::new(
                 Invariant::Ring5,
                 subject,
@@ -242,9 +242,9 @@ mod tests {
 
     use super::*;
 
-    fn members(labels: &[&str]) -> Vec<Member> {
-        let member = |(id, label): (usize, &&str)| Member::new(NodeId(id as u32), *label, 32);
-        labels.iter().enumerate().map(member).collect()
+    fn members(names: &[&str]) -> Vec<Member> {
+        let member = |(id, name): (usize, &&str)| Member::new(NodeId(id as u32), *name, 32);
+        names.iter().enumerate().map(member).collect()
     }
 
     #[test]

@@ -34,8 +34,8 @@ fn cluster_on(backing: Backing) -> Cluster {
 
 fn cluster_with(config: ClusterConfig, backing: Backing) -> Cluster {
     let (mut cluster, _) = Cluster::open(config, backing).unwrap();
-    for label in ["a", "b", "c"] {
-        cluster.add_node(label, 1.0).unwrap();
+    for name in ["a", "b", "c"] {
+        cluster.add_node(name, 1.0).unwrap();
     }
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
     for key in 0..20 {
@@ -96,7 +96,7 @@ fn detects_misplaced_copy() {
     cluster.observers.checkers.acks.on_write(&key(), &entry);
     store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
-    cluster.kill(&cluster.world.hosts.label(owners(&cluster)[0])).unwrap();
+    cluster.kill(&cluster.world.hosts.name(owners(&cluster)[0])).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"], "a node that is down is no excuse");
 }
 
@@ -108,11 +108,11 @@ fn detects_missing_copy_and_lost_key() {
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
     forget(&cluster, owners[1]);
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"]);
-    let label = cluster.world.hosts.label(stranger(&cluster));
-    cluster.kill(&label).unwrap();
+    let name = cluster.world.hosts.name(stranger(&cluster));
+    cluster.kill(&name).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"], "a node that never had it is no excuse");
-    let label = cluster.world.hosts.label(owners[0]);
-    cluster.kill(&label).unwrap();
+    let name = cluster.world.hosts.name(owners[0]);
+    cluster.kill(&name).unwrap();
     assert!(!found(&mut cluster).contains(&"KV-1".to_owned()), "one that may have it is");
     assert!(cluster.check().notes.iter().any(|note| note.contains("only on nodes that are down")));
 }
@@ -555,10 +555,8 @@ fn detects_skew_loss_without_skew() {
     let lose_write = |is_skew_forgotten| {
         let mut cluster = cluster();
         cluster.skew("a", 400_000).unwrap();
-        let via = |label: &str| RequestOptions {
-            via: Some(label.to_owned()),
-            ..RequestOptions::default()
-        };
+        let via =
+            |name: &str| RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() };
 
         cluster.put(b"7", b"early", &via("a")).unwrap();
         cluster.skew("a", 0).unwrap();
@@ -570,8 +568,8 @@ fn detects_skew_loss_without_skew() {
         if is_skew_forgotten {
             cluster.world.faults.skew_effects_end = cluster.now();
         }
-        for label in ["b", "c"] {
-            cluster.put(b"7", b"late", &via(label)).unwrap();
+        for name in ["b", "c"] {
+            cluster.put(b"7", b"late", &via(name)).unwrap();
         }
 
         assert!(cluster.observers.checkers.acks.anomalies.lost_to_skew.count > 0);
@@ -588,14 +586,14 @@ fn clears_prolong_a_skew() {
     let mut cluster =
         cluster_with(ClusterConfig { replicas: 1, ..ClusterConfig::default() }, Backing::Memory);
     let via =
-        |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
+        |name: &str| RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() };
     cluster.skew("a", 1_000_000).unwrap();
     cluster.put(b"7", b"early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();
     (0..2).for_each(|_| _ = cluster.clear_data().unwrap());
     cluster.advance(Duration::from_millis(1_600));
-    for label in ["c", "b", "a"] {
-        cluster.put(b"7", label.as_bytes(), &via(label)).unwrap();
+    for name in ["c", "b", "a"] {
+        cluster.put(b"7", name.as_bytes(), &via(name)).unwrap();
     }
 
     assert!(cluster.world.faults.clocks_right_since() < cluster.now());

@@ -29,7 +29,7 @@ impl CacheRecorder {
         let CacheStats { hits, misses, entries, limit, .. } = stats;
         let figures =
             CacheFigures { entries, capacity: limit.capacity(), hits, misses, newest, oldest };
-        Some(RecordedEvent::Cache { node: host.label.clone(), figures: Box::new(figures) })
+        Some(RecordedEvent::Cache { node: host.name.clone(), figures: Box::new(figures) })
     }
 }
 

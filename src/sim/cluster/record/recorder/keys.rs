@@ -120,7 +120,7 @@ impl Recorder {
     fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.follow(world, key, replicas);
-        KeyReplicas { key: key_text(key), replicas: world.hosts.shared_labels(replicas) }
+        KeyReplicas { key: key_text(key), replicas: world.hosts.shared_names(replicas) }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
@@ -294,7 +294,7 @@ impl Recorder {
     fn record_replaced(&mut self, world: &World, key: &Key) {
         for HeldVersion { node, version, place } in self.held_versions.take_replaced(world, key) {
             let event = || RecordedEvent::Replaced {
-                node: world.hosts.shared_label(node),
+                node: world.hosts.shared_name(node),
                 key: key_text(key),
                 version: version.map(AsText),
             };
@@ -329,7 +329,7 @@ fn store_event(
     };
     let expires_us = entry.and_then(|entry| entry.expires);
     RecordedEvent::Store {
-        node: world.hosts.shared_label(node),
+        node: world.hosts.shared_name(node),
         key: key_text(key),
         version,
         value,

@@ -13,7 +13,7 @@ use super::caches::CacheRecorder;
 use super::keys::shown_value;
 use super::state::RateLimit;
 use super::tape::Tape;
-use crate::api::recording::{Label, RecordedEvent, ShortKey, ShortValue};
+use crate::api::recording::{NodeName, RecordedEvent, ShortKey, ShortValue};
 use crate::api::{LogLoss, LogRecord};
 use crate::cluster::World;
 use crate::cluster::world::host::Host;
@@ -29,7 +29,7 @@ pub(super) struct LogRecorder {
 
 #[derive(Debug, Default)]
 struct LogTail {
-    node_name: Label,
+    node_name: NodeName,
     follower: WalFollower,
     /// The state of the node when its log was last read.
     last_read: Option<LogState>,
@@ -99,9 +99,9 @@ impl LogTail {
         let is_same_process = self.last_read.is_some_and(|last| {
             last.generation == host.generation && last.bytes.is_some() == is_up
         });
-        let is_first = self.node_name != host.label || !is_same_process;
+        let is_first = self.node_name != host.name || !is_same_process;
         if is_first {
-            *self = LogTail { node_name: host.label.clone(), ..LogTail::default() };
+            *self = LogTail { node_name: host.name.clone(), ..LogTail::default() };
         }
 
         let added = if self.last_read == Some(state) { Some(0) } else { self.read(world, host) };
@@ -137,7 +137,7 @@ impl LogTail {
         let lost =
             if is_first { describe_loss(world, host, written, MAX_LOST_RECORDS) } else { None };
         Some(RecordedEvent::Log {
-            node: host.label.clone(),
+            node: host.name.clone(),
             total: self.total,
             continues,
             records,
@@ -178,7 +178,7 @@ impl LogTail {
             }
             None => self.follower.read(
                 &*disk,
-                &world.dir.directory.wal_identity(&host.label),
+                &world.dir.directory.wal_identity(&host.name),
                 MAX_RECORDS,
             ),
         };
@@ -262,7 +262,7 @@ pub(in crate::cluster) fn describe(
 
 fn describe_ballot(world: &World, encoded: &[u8]) -> String {
     match HardState::decode_positions(encoded) {
-        Some((term, Some(node), _)) => format!("term {term}, vote for {}", world.hosts.label(node)),
+        Some((term, Some(node), _)) => format!("term {term}, vote for {}", world.hosts.name(node)),
         Some((term, None, _)) => format!("term {term}"),
         None if encoded == LOST_VOTE => "term and vote lost".to_owned(),
         None => "unreadable".to_owned(),

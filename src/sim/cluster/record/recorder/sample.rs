@@ -107,7 +107,7 @@ impl KeySampler {
         for host in world.hosts.values().filter(|host| host.process.is_none()) {
             WalFollower::default().read_each(
                 &*world.dir.disk(),
-                &world.dir.directory.wal_identity(&host.label),
+                &world.dir.directory.wal_identity(&host.name),
                 usize::MAX,
                 &mut |record| {
                     if let RecordBody::Version { key, entry } = &record.body

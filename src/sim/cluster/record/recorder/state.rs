@@ -8,7 +8,7 @@ use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
 use crate::api::recording::{
-    Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of,
+    MarkKind, NodeName, NodeView, RecordedEvent, figures_event, network_event, view_of,
 };
 use crate::cluster::world::World;
 
@@ -20,7 +20,7 @@ pub(super) struct StateRecorder {
     faults: Vec<Fault>,
     nodes: BTreeMap<NodeId, RecordedEvent>,
     figures: BTreeMap<NodeId, RecordedEvent>,
-    views: BTreeMap<Label, NodeView>,
+    views: BTreeMap<NodeName, NodeView>,
     queues: QueueSamples,
     pub figures_limit: RateLimit,
     pub views_limit: RateLimit,
@@ -94,7 +94,7 @@ impl StateRecorder {
             let faults =
                 world.faults.active_on(*id, &world.hosts).iter().map(Fault::short).collect();
             let node =
-                RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
+                RecordedEvent::Node { node: host.name.clone(), state: world.state(*id), faults };
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
@@ -115,7 +115,7 @@ impl StateRecorder {
 
     /// Records changed metrics, subject to the rate limit.
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
-        let name_of = |id| world.hosts.shared_label(id);
+        let name_of = |id| world.hosts.shared_name(id);
         self.figures_limit.run(world.now, is_forced, || {
             let changed = world.hosts.running().filter_map(|(id, _, process)| {
                 let event = figures_event(&process.node, name_of);
@@ -131,7 +131,7 @@ impl StateRecorder {
         // Without its last figures the next ones are recorded, even if they are the same.
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;
-            let event = RecordedEvent::Uncounted { node: world.hosts.shared_label(node) };
+            let event = RecordedEvent::Uncounted { node: world.hosts.shared_name(node) };
             tape.keep(world.now, [event]);
         }
     }
@@ -150,7 +150,7 @@ impl StateRecorder {
 
         let busy = world.hosts.values().filter(|host| host.queue.len() > 0);
         let event = RecordedEvent::Queues {
-            lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect(),
+            lengths: busy.map(|host| (host.name.clone(), host.queue.len())).collect(),
         };
         if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
             samples.count += 1;
@@ -174,11 +174,11 @@ impl StateRecorder {
     }
 
     fn record_views(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
-        let name_of = |id| world.hosts.shared_label(id);
+        let name_of = |id| world.hosts.shared_name(id);
         self.views_limit.run(world.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
             // Nodes with equal views share one event.
-            let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
+            let mut changed: BTreeMap<NodeView, Vec<NodeName>> = BTreeMap::new();
             for (id, name, process) in world.hosts.running() {
                 let view = view_of(&process.node, world.monotonic(), name_of);
                 if old.get(name) != Some(&view) {
@@ -200,7 +200,7 @@ impl Recorder {
         let (Some(agent), Some(host)) = (world.hosts.agent(id), world.hosts.get(id)) else {
             return;
         };
-        let is_recorded = self.state.views.get(&host.label).is_some_and(|view| {
+        let is_recorded = self.state.views.get(&host.name).is_some_and(|view| {
             view.leader.is_some() == agent.leader().is_some()
                 && view.term == agent.election().term()
         });

@@ -6,14 +6,14 @@ use std::ops::Range;
 use kvsim_core::types::{Duration, KeyWrite, Transaction};
 
 use super::*;
-use crate::api::recording::Label;
+use crate::api::recording::NodeName;
 use crate::api::{ClientsOptions, DiskFault, Load, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 
 /// What the running nodes held before the event with the number `sequence`.
 struct Moment {
     sequence: u64,
-    nodes: BTreeMap<Label, (u64, BTreeMap<Key, Version>)>,
+    nodes: BTreeMap<NodeName, (u64, BTreeMap<Key, Version>)>,
 }
 
 struct Session {
@@ -53,7 +53,7 @@ impl Session {
         let world = &self.cluster.world;
         let nodes = world.hosts.processes().map(|(node, process)| {
             (
-                world.hosts.shared_label(node),
+                world.hosts.shared_name(node),
                 (process.replica().store().stats().keys, world.hosts.versions_at(node)),
             )
         });

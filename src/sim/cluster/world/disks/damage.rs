@@ -18,23 +18,23 @@ use crate::api::DiskCorruption;
 impl ClusterDir {
     /// Drops what a crashed node had not synced, and returns the number of those bytes. It clears
     /// the node's disk faults.
-    pub(crate) fn cut_power(&mut self, label: &str) -> Result<u64, StorageError> {
-        let disk = self.disk_of(label);
+    pub(crate) fn cut_power(&mut self, name: &str) -> Result<u64, StorageError> {
+        let disk = self.disk_of(name);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
         // The new boot id comes first: a node that has lost data without knowing it would answer
         // reads.
-        self.count_power_loss(label)?;
+        self.count_power_loss(name)?;
         let unsynced_bytes = disk
             .power_loss_torn(&mut || self.crash_rng.next_u64())
-            .map_err(|error| StorageError::writing(label, &error))?;
+            .map_err(|error| StorageError::writing(name, &error))?;
 
         // An in-memory disk can also undo directory changes, each with a chance of one half.
         let shared: &dyn Any = &*self.directory.disk;
         if let Some(lost) = &mut self.lost_names
             && let Some(memory) = shared.downcast_ref::<MemoryDisk>()
         {
-            *lost += memory.lose_unsynced_names(label, &mut || self.crash_rng.below(2) == 0);
+            *lost += memory.lose_unsynced_names(name, &mut || self.crash_rng.below(2) == 0);
         }
         Ok(unsynced_bytes)
     }
@@ -53,17 +53,17 @@ impl ClusterDir {
     /// fail these writes.
     pub(crate) fn corrupt(
         &mut self,
-        label: &str,
+        name: &str,
         damage: DiskCorruption,
         backup: Option<&BTreeMap<String, Vec<u8>>>,
         options: StoreOptions,
     ) -> std::io::Result<()> {
-        let disk = self.disk_of(label);
+        let disk = self.disk_of(name);
         disk.clear_faults();
         match damage {
-            DiskCorruption::Rot => self.rot(&*disk, label, options),
-            DiskCorruption::Wiped => wipe(&*disk, label),
-            DiskCorruption::Backup => restore(&*disk, label, backup),
+            DiskCorruption::Rot => self.rot(&*disk, name, options),
+            DiskCorruption::Wiped => wipe(&*disk, name),
+            DiskCorruption::Backup => restore(&*disk, name, backup),
         }
     }
 
@@ -73,11 +73,11 @@ impl ClusterDir {
     /// Damage to the records of the last sync looks like a torn tail, and is outside the fault
     /// contract. The checkers allow for a write or a vote that is lost in this way. But if an epoch
     /// gets two topologies, no invariant holds.
-    fn rot(&mut self, disk: &dyn Disk, label: &str, options: StoreOptions) -> std::io::Result<()> {
+    fn rot(&mut self, disk: &dyn Disk, name: &str, options: StoreOptions) -> std::io::Result<()> {
         let segments: Vec<String> =
-            disk.list(label)?.into_iter().filter(|file| file.ends_with(".wal")).collect();
+            disk.list(name)?.into_iter().filter(|file| file.ends_with(".wal")).collect();
         let accepted_before = self
-            .after_power_loss(label, options.clone())
+            .after_power_loss(name, options.clone())
             .and_then(|(_, state)| accepted_topology(&state));
 
         // This terminates, because a corrupt segment header is always detected.
@@ -87,7 +87,7 @@ impl ClusterDir {
             let Some(segment) = segments.get(index) else {
                 return Ok(());
             };
-            let file = disk.open(&format!("{label}/{segment}"))?;
+            let file = disk.open(&format!("{name}/{segment}"))?;
             let size = file.size()?;
             let offset = self.crash_rng.below(size.max(1));
             if size == 0 {
@@ -98,7 +98,7 @@ impl ClusterDir {
 
             // Keep the flip if the node would refuse to start, would notice the corruption, or
             // would still find its accepted topology.
-            let Some((_, state)) = self.after_power_loss(label, options.clone()) else {
+            let Some((_, state)) = self.after_power_loss(name, options.clone()) else {
                 return Ok(());
             };
             let is_noticed = state.wal.set_aside.is_some() || state.wal.lacks_end;
@@ -113,8 +113,8 @@ impl ClusterDir {
 
     /// Lets a bit rot in one of a running node's records, which end at `ends`. Returns false if it
     /// finds no synced record in which recovery would notice that.
-    pub(crate) fn rot_record(&mut self, label: &str, mut ends: Vec<(Arc<str>, u64)>) -> bool {
-        ends.retain(|(file, end)| self.synced(label, file) >= Some(*end));
+    pub(crate) fn rot_record(&mut self, name: &str, mut ends: Vec<(Arc<str>, u64)>) -> bool {
+        ends.retain(|(file, end)| self.synced(name, file) >= Some(*end));
 
         while !ends.is_empty() {
             let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
@@ -123,8 +123,8 @@ impl ClusterDir {
             let bit = self.crash_rng.below(8);
             // Damage to the records of the last sync looks like a torn tail, and is outside the
             // fault contract.
-            if self.would_notice(label, &file, offset, bit) {
-                self.disk_of(label).set_rot(&file, offset, bit);
+            if self.would_notice(name, &file, offset, bit) {
+                self.disk_of(name).set_rot(&file, offset, bit);
                 return true;
             }
         }
@@ -140,15 +140,15 @@ impl ClusterDir {
 
     /// Returns true if every later start of a node would notice that this bit of a synced record is
     /// flipped.
-    fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
-        let Some(disk) = self.disks.get(label) else { return false };
-        let Ok(image) = disk.durable_image(label) else { return false };
+    fn would_notice(&self, name: &str, file: &str, offset: u64, bit: u64) -> bool {
+        let Some(disk) = self.disks.get(name) else { return false };
+        let Ok(image) = disk.durable_image(name) else { return false };
         if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
             return false;
         }
         let wal = WalSummary::read(
             Arc::new(image),
-            self.directory.wal_identity(label),
+            self.directory.wal_identity(name),
             WalOptions::default(),
         );
         wal.is_err_and(|error| error.is_damage())
@@ -164,11 +164,11 @@ fn accepted_topology(state: &RecoveredState) -> Option<TopologyOrder> {
 /// Replaces the directory of a node with its backup, or with an empty one.
 fn restore(
     disk: &dyn Disk,
-    label: &str,
+    name: &str,
     backup: Option<&BTreeMap<String, Vec<u8>>>,
 ) -> std::io::Result<()> {
-    wipe(disk, label)?;
-    disk.create_dir(label)?;
+    wipe(disk, name)?;
+    disk.create_dir(name)?;
     disk.sync_dir("")?;
 
     for (path, bytes) in backup.into_iter().flatten() {
@@ -176,13 +176,13 @@ fn restore(
         file.append(bytes)?;
         file.sync()?;
     }
-    disk.sync_dir(label)
+    disk.sync_dir(name)
 }
 
 /// Removes the directory of a node, so that no later power loss brings back any of its entries.
-fn wipe(disk: &dyn Disk, label: &str) -> std::io::Result<()> {
-    disk.sync_dir(label)?;
-    disk.remove_dir_all(label)?;
+fn wipe(disk: &dyn Disk, name: &str) -> std::io::Result<()> {
+    disk.sync_dir(name)?;
+    disk.remove_dir_all(name)?;
     disk.sync_dir("")
 }
 
