@@ -23,16 +23,28 @@ use super::escape;
 pub struct Word {
     /// The bytes, with escapes decoded.
     pub bytes: Vec<u8>,
-    /// True if any part was quoted. A quoted word is never a flag.
+    /// True if any part was quoted, other than the value of a flag (`--key="a b"`). A quoted word is
+    /// never a flag.
     pub quoted: bool,
 }
 
 impl Word {
     /// Returns the word quoted so that it parses back unchanged. A flag stays a flag.
     pub(crate) fn as_typed(&self) -> Cow<'_, str> {
+        if self.quoted {
+            return escape::word(&self.bytes).into();
+        }
+        if self.bytes.starts_with(b"--")
+            && let Some(equals) = self.bytes.iter().position(|byte| *byte == b'=')
+            && let (flag, value) = self.bytes.split_at(equals + 1)
+            && let Cow::Borrowed(flag) = escape::printable(flag)
+        {
+            return format!("{flag}{}", escape::word(value)).into();
+        }
+        // `printable` borrows the text unless it had to escape something, which takes quotes.
         match escape::printable(&self.bytes) {
-            Cow::Borrowed(plain) if !self.quoted => plain.into(),
-            _ => escape::word(&self.bytes).into(),
+            Cow::Borrowed(plain) => plain.into(),
+            Cow::Owned(_) => escape::word(&self.bytes).into(),
         }
     }
 }
@@ -153,16 +165,17 @@ impl<'a> Statements<'a> {
         let mut bytes =
             self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
         // An apostrophe opens a quote only at the start of a word, or of a flag's value.
-        let opens_quote = bytes.is_empty() || (bytes.starts_with(b"--") && bytes.ends_with(b"="));
-        if !opens_quote {
+        let awaits_value = |bytes: &[u8]| bytes.starts_with(b"--") && bytes.ends_with(b"=");
+        if !bytes.is_empty() && !awaits_value(&bytes) {
             bytes.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
         }
 
         let Some(&quote @ (b'"' | b'\'')) = self.rest.first() else {
             return Ok(Word { bytes, quoted: false });
         };
+        let quoted = !awaits_value(&bytes);
         bytes.extend(self.quoted_text(quote)?);
-        Ok(Word { bytes, quoted: true })
+        Ok(Word { bytes, quoted })
     }
 
     /// Reads from an opening `quote` to the closing one, which must end the word. Returns the text

@@ -55,6 +55,21 @@ fn apostrophe_inside_word_is_ordinary() {
 }
 
 #[test]
+fn flag_with_quoted_value_stays_flag() {
+    let first_word = |line: &str| {
+        let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+        statement.words[0].clone()
+    };
+
+    for line in ["--if='a b'", r#"--if="a b""#, r#"--if="\x00""#, r#"--if="""#, "--if=a"] {
+        let word = first_word(line);
+        assert!(!word.quoted, "{line}");
+        assert_eq!(first_word(&word.as_typed()), word, "{line}");
+    }
+    assert!(first_word(r#""--if=a b""#).quoted);
+}
+
+#[test]
 fn comments_begin_at_word_start() {
     assert_eq!(cut("# put a 1"), "");
     assert_eq!(cut("put a 1 # ; get a"), "[put][a][1]");
