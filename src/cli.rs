@@ -25,8 +25,8 @@ use kvsim_core::types::MAX_NODES;
 
 pub use self::run::print_error;
 use self::shared::{
-    BailFlag, CacheEntriesFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags,
-    SaveFlag, SharedFlags, StorageFlags, SyncFlag, TrustFlag,
+    BailFlag, CacheEntriesFlag, ConnectFlags, EngineFlags, FormatFlag, RequestFlags, SaveFlag,
+    SharedFlags, StorageFlags, SyncFlag, TrustFlag,
 };
 use crate::benchmark;
 use crate::command::capacity_flags::HedgeFlag;
@@ -42,6 +42,7 @@ use crate::server::node;
 pub fn main() -> ExitCode {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let program = command().override_help(help::first_screen());
+    // This reorders `arguments`: `kvsim --seed 7 run FILE` becomes `kvsim run --seed 7 FILE`.
     let subcommand = support::move_subcommand_first(&program, &mut arguments);
 
     let status = match program.try_get_matches_from(&arguments) {
@@ -71,8 +72,15 @@ fn command() -> Command {
 /// Validates the arguments, then runs the subcommand.
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     check_subcommand(matches).map_err(invalid)?;
+    let cli = resolve_flags(matches)?;
+    cli.check_values().map_err(invalid)?;
+    cli.shared.cluster.validate().map_err(invalid)?;
+    run::run(cli, format)
+}
 
-    // A subcommand has parsed its own groups of the shared flags.
+/// Returns the parsed arguments, with the shared flags that apply to this run in `Cli::shared`.
+fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
+    // If there is a subcommand, clap has put the shared flags into its fields instead.
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
@@ -96,10 +104,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     {
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
-
-    cli.check_values().map_err(invalid)?;
-    cli.shared.cluster.validate().map_err(invalid)?;
-    run::run(cli, format)
+    Ok(cli)
 }
 
 fn invalid(problem: String) -> clap::Error {
@@ -169,8 +174,10 @@ fn with_hint(error: clap::Error, arguments: &[OsString]) -> clap::Error {
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
 }
 
-/// Explains how to run the prompt command `name`, which the user took for a subcommand. `flags`
-/// are the arguments before it, and `words` begins with it.
+/// Explains how to run the prompt command `name`, which the user took for a subcommand.
+///
+/// For `kvsim --seed 7 put a 1`, `name` is `put`, `flags` is `--seed 7` and `words` is `put a 1`.
+/// The hint then suggests `echo 'put a 1' | kvsim --seed 7`.
 fn prompt_command_hint(name: &str, flags: &[OsString], words: &[OsString]) -> String {
     // `--data-dir` and all that follows it belong to the program, not to the command.
     let (words, trailing_flags) = split_before(words, "--data-dir");
@@ -204,7 +211,7 @@ fn prompt_line(words: &[OsString]) -> String {
     words.iter().map(prompt_word).collect::<Vec<_>>().join(" ")
 }
 
-/// Quotes an argument for the prompt. Flags stay unquoted, or they would parse as values.
+/// Quotes an argument for the prompt. A flag keeps its dashes outside the quotes.
 fn prompt_word(word: &OsString) -> String {
     let bytes = word.as_encoded_bytes();
     let dash_count = bytes.iter().take(2).take_while(|byte| **byte == b'-').count();
@@ -487,8 +494,7 @@ impl Cli {
         self.check_connection()?;
 
         let SharedFlags { storage, cluster, engines, save, .. } = &self.shared;
-        let has_one_real_engine = matches!(engines.engine[..], [EngineChoice(Some(_))]);
-        if !engines.set.is_empty() && !has_one_real_engine {
+        if !engines.set.is_empty() && !engines.has_one_real_engine() {
             return Err("`--set` requires `--engine` with one real engine".into());
         }
 
@@ -539,6 +545,7 @@ impl Cli {
 
         // Validated here because clap's error would echo the password in the URL.
         let url = EngineUrl::parse(url).map_err(|problem| format!("`--connect`: {problem}"))?;
+        // A foreign store is any store other than kvsim's own nodes, such as etcd.
         let needs_foreign_store =
             self.shared.save.value.is_some() || room.is_some() || self.remove_prefix.is_some();
         if needs_foreign_store && !url.is_foreign() {
@@ -553,7 +560,7 @@ impl Cli {
     fn check_engines(&self) -> Result<(), String> {
         let SharedFlags { cluster, engines, connection, save, .. } = &self.shared;
         let has_real_nodes =
-            connection.connect.is_some() || engines.engine.iter().any(|choice| choice.0.is_some());
+            connection.connect.is_some() || engines.engine.iter().any(|choice| choice.is_real());
         if cluster.zones.is_some() && has_real_nodes {
             return Err("the script has `--zones`, which only a simulated cluster takes".into());
         }
@@ -587,7 +594,7 @@ impl Cli {
         if cluster.zones.is_some() {
             return Err("`benchmark` does not take `--zones`".into());
         }
-        if self.shared.is_real() {
+        if self.shared.has_engine_or_connect() {
             return self.check_real_benchmark();
         }
 
@@ -617,7 +624,7 @@ impl Cli {
             "`benchmark` cannot connect to kvsim://\n  tip: use `--engine kvsim`"
         } else if format.value == benchmark::Format::Csv {
             "a benchmark of a real engine supports `--format json`, but not `--format csv`"
-        } else if !matches!(engines.engine[..], [] | [EngineChoice(Some(_))]) {
+        } else if !engines.engine.is_empty() && !engines.has_one_real_engine() {
             "`benchmark` takes one real engine, so run it once for each (and without `--engine` \
              for the simulator)"
         } else {

@@ -4,8 +4,11 @@
 //! building kvsim needs no Node; `.ci/test-page` builds it again, compares, and tests it in
 //! Chromium.
 //!
-//! The page never computes key placement. It displays SVG [`layers`] drawn here, which
-//! `save FILE.svg` also uses.
+//! [`html`] embeds a [`PageData`] in that build. A saved page has all its data there. The live page
+//! of `kvsim ui` then follows its session through [`LiveState::update`].
+//!
+//! The page never computes key placement. It displays SVG drawings that are made here, the
+//! [`layers`]. `save FILE.svg` uses the same drawings.
 //!
 //! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots,
 //! `tests/integration/cli/save.rs` the saved files, and `tests/integration/cli/ui.rs` the live
@@ -44,8 +47,8 @@ pub enum PageData<'a> {
     Live {
         /// The built-in lessons.
         lessons: &'a [ListedLesson],
-        /// The command that opens a new session. The page offers scenarios until another command
-        /// runs.
+        /// The command that kvsim itself runs first in a new session. The page offers its scenarios
+        /// as long as no other command has run.
         opening: &'a str,
     },
     /// The page shows real nodes, read-only.
@@ -99,7 +102,8 @@ impl FindingsPage {
         }
     }
 
-    /// Shows the verdict on a history, with its timeline and a picture of each proof.
+    /// Checks a history for linearizability. Shows the verdict, the timeline, and for each
+    /// violation a picture of its *proof*: operations that no order explains.
     pub fn from_verdict(
         command: &str,
         history: &RecordedHistory,
@@ -144,7 +148,7 @@ pub fn verdict_with_pictures(
 /// Returns the page with `data` inside.
 pub fn html(data: &PageData<'_>) -> String {
     // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script
-    // element.
+    // element that holds the placeholder `KVSIM_DATA`.
     let escaped = json(data).replace('<', "\\u003c");
     include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{escaped}<"), 1)
 }
@@ -167,8 +171,8 @@ pub struct Controls {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(type = "'question' | 'exercise' | 'end'", optional))]
     pub lesson: Option<&'static str>,
-    /// The words of each command in the `# allowed:` of an open exercise. A word in capitals
-    /// matches any word.
+    /// The commands that the open exercise allows in its `# allowed:` line, each split into words.
+    /// A word in capitals matches any word.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>"))]
     pub allowed: Vec<Vec<String>>,
@@ -186,7 +190,7 @@ pub struct Controls {
     /// The result of the last non-command input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
-    /// True if dropped commands can be brought back.
+    /// True if `redo` has commands to bring back.
     pub can_undo: bool,
     /// True if `back` has a change to undo.
     pub can_go_back: bool,

@@ -13,6 +13,8 @@
 //!                                                         or a real one
 //! ```
 //!
+//! If a step of a transaction fails or is lost, the transaction is *spoiled*: it cannot commit.
+//!
 //! Responses go to standard output. Errors and notes go to standard error, except at a prompt in
 //! text format. Ctrl-C stops the running command and leaves the cluster consistent: the prompt
 //! returns, and a script ends. The commands themselves are in [`command`](crate::command).
@@ -131,7 +133,8 @@ impl Repl {
         Ok(Flow::Continue)
     }
 
-    /// Routes a statement to the open lesson or the session. Only lesson and output errors are
+    /// Runs one statement: as a word for the open lesson (such as `hint`), as a nested command, or
+    /// on the current session. A failed command is printed. Only lesson and output errors are
     /// returned.
     fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
         if let Some(lesson) = &mut self.lesson
@@ -140,8 +143,9 @@ impl Repl {
             return Ok(Flow::Continue);
         }
 
-        // If a nested command fails, `check` stores the error in `input`. The session then reports
-        // it like that of any refused statement.
+        // `check` runs the closure if the statement has parsed, and stores its error in `input`. So
+        // a nested command that fails goes on to the session, which reports it like any refused
+        // statement.
         let mut nested_flow = None;
         input.check(|parsed, text| {
             nested_flow = self.run_nested(parsed, text, driver)?;
@@ -177,7 +181,7 @@ impl Repl {
             return Ok(Some(script::source(self, path, driver)?));
         }
 
-        // Lessons and the demo need the simulator, so a real cluster is left to refuse them.
+        // Lessons and the demo need the simulator. A real cluster gets the command, and refuses it.
         let Some(simulation) = self.current().simulation() else { return Ok(None) };
         let seed = simulation.cluster().config().seed;
         match command {
@@ -206,7 +210,8 @@ impl Repl {
         seed: u64,
         driver: &mut dyn Driver,
     ) -> Result<(), CommandError> {
-        // The demo shares the console, but `ring` must not draw one cluster's key on the other.
+        // `ring` draws the last key that was used. The demo shares the console, so set that key
+        // aside, or one cluster's key would be drawn on the other's ring.
         let last_key = self.console.last_key.take();
         let result =
             lessons::play_demo(lessons::tour(), only, seed, driver.editor(), &mut self.console);
@@ -223,7 +228,8 @@ impl Repl {
         self.console.interrupt.set(false);
         let flow = self.run_line(line, driver)?;
 
-        // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction.
+        // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction. So
+        // spoil that transaction, unless it is spoiled already.
         if self.console.interrupt.is_set()
             && let Some(transactions) = self.current().transactions()
             && transactions.current().is_some()
@@ -260,7 +266,8 @@ impl Repl {
         let status = if options.is_interactive() {
             prompt::run(&mut self)
         } else {
-            self.run_script(options, true)
+            let handles_ctrl_c = true;
+            self.run_script(options, handles_ctrl_c)
         };
         self.end(status)
     }
@@ -283,7 +290,7 @@ impl Repl {
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         if let Session::Real { cluster, .. } = &mut self.session {
             let report = cluster.stop_clients().map(engine::clients_ended);
-            // The reader may be gone.
+            // Ignore an error, because standard output may be a closed pipe.
             let _ = self.console.report(report, &mut Batch::default());
         }
 
@@ -320,7 +327,7 @@ impl Repl {
         self.console.output.start_spinner("exit");
         let result = simulation.shut_down();
         self.console.output.end_progress();
-        // The reader may be gone.
+        // Ignore an error, because standard output may be a closed pipe.
         let _ = self.console.report(simulation.take_reports(), &mut Batch::default());
         result
     }
@@ -332,7 +339,7 @@ impl Repl {
             return Ok(());
         }
 
-        // An open lesson is saved only if the user's own cluster is unused.
+        // If the user has run commands on their own cluster, save that and not the open lesson.
         if let Some(simulation) = self.session.simulation()
             && simulation.commands().next().is_some()
         {
@@ -363,13 +370,13 @@ impl Repl {
         chapters: Vec<lessons::Chapter>,
         chapter: usize,
     ) -> Result<(), CommandError> {
-        let records = self
+        let is_recording = self
             .session
             .simulation()
             .is_some_and(|simulation| simulation.cluster().inspect().is_recording());
         // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
         self.lesson = None;
-        self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);
+        self.lesson = Some(Lesson::open(chapters, chapter, is_recording, &mut self.console)?);
         Ok(())
     }
 
@@ -435,13 +442,16 @@ impl Repl {
 /// A broken pipe (`kvsim .. | head -1`) ends the session without an error. In every case the
 /// cluster is closed and its WALs are fsynced before this returns.
 pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ReplError> {
-    open::simulated(options, options.printer(), false)?.run(options)
+    let has_page = false;
+    open::simulated(options, options.printer(), has_page)?.run(options)
 }
 
 /// Runs a script as `run` does, but prints to `output` and installs no handler for Ctrl-C.
 pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ReplError> {
-    let mut repl = open::simulated(options, output, false)?;
-    let status = repl.run_script(options, false);
+    let has_page = false;
+    let handles_ctrl_c = false;
+    let mut repl = open::simulated(options, output, has_page)?;
+    let status = repl.run_script(options, handles_ctrl_c);
     repl.end(status)
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Unlike the rest of the benchmark, the curves use virtual time. They depend on the nodes'
 //! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point uses a
-//! new simulated cluster, whose clients send half puts and half gets.
+//! new simulated cluster, whose clients send half puts and half gets. Throughput is measured as
+//! *goodput*: the successful requests per second.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -153,7 +154,8 @@ impl Experiment<'_> {
         Ok(findings)
     }
 
-    /// Runs enough closed-loop clients to keep the busiest node busy.
+    /// Measures the peak throughput of `nodes` nodes. Each client waits for a response before its
+    /// next request, so it takes many clients to keep [`QUEUED_WORK`] waiting per node.
     fn saturate(&self, nodes: usize) -> Result<LoadInterval, Error> {
         // The time that a node spends on one request.
         let cost_micros = match self.settings.cluster.capacity {
@@ -183,12 +185,14 @@ impl Experiment<'_> {
         while !self.stop.load(Ordering::Relaxed) && cluster.step() {
             if let Some(report) = cluster.clients().take_report() {
                 self.progress.inc(1);
+                // Successes from queues that drain after the run would push goodput above capacity.
                 return Ok(report.without_late_successes());
             }
         }
         Err(StorageError::Interrupted.into())
     }
 
+    /// Assembles the result of a curve, with a remark that describes the simulated cluster.
     fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
         let Settings { keys, value_bytes, .. } = *self.settings;
         let ClusterConfig { replicas, levels, .. } = self.settings.cluster;
@@ -272,7 +276,8 @@ fn idle_nodes_remark() -> String {
 const BUSY: f64 = 0.9;
 /// The offered loads, as fractions of peak throughput.
 const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
-/// Leaves a hundred samples above the 99th percentile. Keep in sync with `--help`.
+/// The requests to offer at each load. They leave a hundred samples above the 99th percentile. Keep
+/// in sync with `--help`.
 const REQUESTS_PER_LOAD: u64 = 10_000;
 /// The requests that the busiest node serves while its throughput is measured.
 const REQUESTS_PER_NODE: u64 = 2_000;

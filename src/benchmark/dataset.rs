@@ -1,8 +1,14 @@
 //! The keys and values of a benchmark.
 //!
-//! Keys are generated up front. A value starts with its key number and write round, followed by a
-//! slice of random bytes selected by those two numbers. Building a value therefore costs one copy,
-//! and checking it one comparison. Values of at least 8 bytes differ in every round.
+//! Keys are generated up front. The benchmark gives each write a number, its *round*, and the value
+//! follows from the key's number and the round. So a read can tell which write it has found:
+//!
+//! ```text
+//! | key number (4 bytes) | round (4 bytes) | a slice of the noise, selected by both numbers |
+//! ```
+//!
+//! The *noise* is one buffer of random bytes, so building a value costs one copy, and checking it
+//! one comparison. A value of less than 8 bytes has no room for the round, and is always the same.
 
 use kvsim_core::types::rng::{Rng, RngStreams};
 
@@ -67,8 +73,8 @@ impl Dataset {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
 
-        // The round in the header determines the expected bytes. A short value has only a part of
-        // the header.
+        // Take the round from the header, then compare the value with the one of that round. A
+        // value that is shorter than the header has round 0.
         let (header, noise) = value.split_at(value.len().min(HEADER_BYTES));
         let round = match *header {
             [_, _, _, _, a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
@@ -87,8 +93,8 @@ impl Dataset {
         Ok(round)
     }
 
-    /// Returns the round that a read will find. A value that is too short to hold a round has
-    /// round 0.
+    /// Returns the round that a read finds after a write of `round`: the same one, or 0 if the
+    /// values are too short to hold a round.
     pub fn stored_round(&self, round: u32) -> u32 {
         if self.value_bytes < HEADER_BYTES { 0 } else { round }
     }

@@ -1,5 +1,8 @@
 //! The workloads of the embedded store: reads, writes and recovery, with real threads and real
 //! files.
+//!
+//! Every value contains a number, its *round*, by which a read can tell which write it has found
+//! (see [`Dataset`]). Loading writes each key in round 0, and later writes count up from there.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,13 +25,14 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 
     run.begin_phase("loading");
     let store = open(run)?;
+    // The files are deleted after the run, so the store need not sync when it is dropped.
     store.skip_final_sync();
     run.load(BATCH_KEYS, |puts| write_batch(&store, &run.data, puts))?;
-    // Otherwise the measured work would pay for this sync.
+    // Sync the loaded keys now, or the measured work would pay for it.
     store.sync()?;
     if workload.has_gets() {
         // Warm the caches, which writes alone may not fill.
-        read_all(&store, run, |_, _| true)?;
+        read_all(&store, run, any_round)?;
     }
 
     let mut workers = Vec::new();
@@ -39,7 +43,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
             data: &run.data,
             rng: run.data.order(thread),
             value: Vec::new(),
-            round: 0,
+            write_count: 0,
         });
     }
 
@@ -51,7 +55,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
 
     if workload != BenchWorkload::Read {
         // The threads write the same keys in no fixed order, so any round may be the last.
-        measured.failures.merge(read_all(&store, run, |_, _| true)?);
+        measured.failures.merge(read_all(&store, run, any_round)?);
     }
     Ok(measured)
 }
@@ -87,12 +91,14 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     measured.record(records, workers::now() - begin);
     store.skip_final_sync();
 
-    // The puts may have ended within a round. The keys from that point on are one round behind.
+    // Each pass over the keys wrote one round, and the last pass stopped before `next_key`. So 25
+    // puts on 10 keys leave keys 0 to 4 in round 2, and keys 5 to 9 in round 1.
     let keys = u64::from(run.data.len());
-    let next_round = puts / keys;
+    let unfinished_round = puts / keys;
     let next_key = puts % keys;
     measured.failures = read_all(&store, run, |key, round| {
-        let last_round = if u64::from(key) < next_key { next_round } else { next_round - 1 };
+        let last_round =
+            if u64::from(key) < next_key { unfinished_round } else { unfinished_round - 1 };
         round == run.data.stored_round(last_round as u32)
     })?;
     Ok(measured)
@@ -104,7 +110,7 @@ fn fill_wals(store: &KeyValueStore, run: &WorkloadRun<'_>) -> Result<u64, Error>
     let length = match run.settings.length {
         // `--ops` counts log records here, and a put writes one on each replica.
         RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.replicas() as u64)),
-        // The other half is for syncing the logs and reading them.
+        // The other half of the time is for syncing the logs and reading them.
         RunLength::Time(time) => RunLength::Time(time / 2),
     };
 
@@ -124,7 +130,7 @@ fn fill_wals(store: &KeyValueStore, run: &WorkloadRun<'_>) -> Result<u64, Error>
 
 /// Counts the WAL records that remain after compaction.
 fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
-    // The manifest is ignored because the directory exists.
+    // `Directory::open` ignores this manifest, because the directory exists already.
     let config = &run.settings.cluster;
     let manifest = Manifest {
         clock: ClockKind::Wall,
@@ -173,7 +179,8 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
     Ok(store)
 }
 
-/// Performs the given range of puts, which cycle through the keys in order.
+/// Performs the puts with these numbers. The puts cycle through the keys in order, and each pass
+/// writes the next round.
 fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
     let keys = u64::from(data.len());
     let pairs = puts.map(|put| {
@@ -214,6 +221,11 @@ fn read_all(
     Ok(failures)
 }
 
+/// Lets [`read_all`] accept every value that was ever written to the key.
+fn any_round(_key: u32, _round: u32) -> bool {
+    true
+}
+
 /// Makes the calls of one thread.
 struct StoreWorker<'a> {
     workload: BenchWorkload,
@@ -222,7 +234,8 @@ struct StoreWorker<'a> {
     rng: Rng,
     /// The value of the last write, kept to reuse its allocation.
     value: Vec<u8>,
-    round: u32,
+    /// The number of this thread's writes. Each write uses it as the round of its value.
+    write_count: u32,
 }
 
 impl StoreWorker<'_> {
@@ -236,8 +249,8 @@ impl StoreWorker<'_> {
     /// Writes a new value to a random key.
     fn write(&mut self) -> Result<(), String> {
         let key = self.data.choose(&mut self.rng);
-        self.round = self.round.wrapping_add(1);
-        self.data.fill(key, self.round, &mut self.value);
+        self.write_count = self.write_count.wrapping_add(1);
+        self.data.fill(key, self.write_count, &mut self.value);
         self.store.set(self.data.key(key), &self.value).map_err(|error| error.to_string())
     }
 }

@@ -1,4 +1,4 @@
-//! Results as text, JSON and CSV.
+//! Formats the results of `kvsim benchmark` as text, JSON or CSV.
 
 use serde_json::{Map, Value, json};
 
@@ -24,7 +24,7 @@ impl Row<'_> {
             matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode);
         let has_latency = !is_single_call && self.measured.ops > 0;
         let latency = |quantile| {
-            if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() }
+            if has_latency { significant(self.latency_us(quantile)) } else { "-".to_owned() }
         };
         let throughput = grouped(self.ops_per_second().round() as u64);
         // Rounded down, so that 100% means no miss.
@@ -55,7 +55,7 @@ impl Row<'_> {
         }
     }
 
-    /// Returns the fields of JSON and CSV.
+    /// Returns the fields of a JSON result, which are also the columns of the CSV.
     fn fields(&self) -> Map<String, Value> {
         let Row { settings, target, workload, ref measured } = *self;
         let is_single_threaded = target == Target::Simulated || workload == BenchWorkload::Recovery;
@@ -73,9 +73,9 @@ impl Row<'_> {
             "write_quorum": settings.write_quorum(),
             "sync": settings.cluster.sync.name(),
             "ops_per_sec": (self.ops_per_second() * 100.0).round() / 100.0,
-            "p50_us": self.microseconds(0.50),
-            "p99_us": self.microseconds(0.99),
-            "p999_us": self.microseconds(0.999),
+            "p50_us": self.latency_us(0.50),
+            "p99_us": self.latency_us(0.99),
+            "p999_us": self.latency_us(0.999),
             "hit_rate": measured.hit_rate,
             "moved_share": measured.moved_share,
         });
@@ -83,7 +83,8 @@ impl Row<'_> {
         fields
     }
 
-    fn microseconds(&self, quantile: f64) -> f64 {
+    /// Returns the latency of a call at `quantile`, in microseconds.
+    fn latency_us(&self, quantile: f64) -> f64 {
         self.measured.calls.value_at_quantile(quantile) as f64 / 1e3
     }
 
@@ -125,7 +126,7 @@ pub fn text(rows: &[Row<'_>], style: TextStyle) -> Vec<u8> {
     for group in rows.chunk_by(|one, next| one.target == next.target) {
         out.row("");
         out.lead(&group[0].heading());
-        out.table_keeping(MIN_COLUMNS, HEADER, 1, group.iter().map(Row::cells));
+        out.table_keeping(MIN_COLUMNS, HEADER, LABEL_COLUMNS, group.iter().map(Row::cells));
     }
     out.into_bytes()
 }
@@ -168,6 +169,8 @@ fn csv_cell(value: &Value) -> String {
 const HEADER: [&str; 5] = ["workload", "ops/s", "p50 µs", "p99 µs", "cache hits"];
 /// The narrowest terminal still shows the workload and its throughput.
 const MIN_COLUMNS: usize = 2;
+/// Only the workload is aligned left.
+const LABEL_COLUMNS: usize = 1;
 
 #[cfg(test)]
 mod tests;

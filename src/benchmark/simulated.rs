@@ -1,4 +1,7 @@
 //! The workloads of the simulated cluster. Like the prompt, each runs one cluster on one thread.
+//!
+//! A key's *round* counts its writes since loading, which is round 0. The [`Dataset`] derives each
+//! value from the key and the round, so a get can tell which write it has found.
 
 use std::sync::Arc;
 
@@ -10,7 +13,8 @@ use super::dataset::Dataset;
 use super::workers::{self, CacheCounts, Failures, Measurement, Worker};
 use super::{BenchWorkload, WorkloadRun};
 
-/// Measures a join, or requests that one client sends one at a time.
+/// Loads all keys into a new cluster. Then measures a join, or requests that one client sends one
+/// at a time.
 pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin_phase("loading");
     let (mut cluster, _) = Cluster::open(run.settings.cluster.clone(), Backing::Memory)?;
@@ -18,7 +22,8 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     let data = &run.data;
     let mut value = Vec::new();
     let options = RequestOptions::default();
-    run.load(1, |keys| {
+    let batch_size = 1;
+    run.load(batch_size, |keys| {
         for key in keys {
             data.fill(key as u32, 0, &mut value);
             cluster.put(data.key(key as u32), &value, &options)?;
@@ -50,6 +55,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     if run.workload.has_gets() {
         measured.hit_rate = client.cache_counts().hit_rate_since(before);
     }
+    // No get has checked these writes yet.
     if run.workload == BenchWorkload::Write {
         measured.failures.merge(client.read_all(run));
     }
@@ -64,7 +70,8 @@ fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
 
     let mut measured = Measurement::default();
     let begin = workers::now();
-    match client.cluster.add_node(&format!("node{}", run.settings.cluster.nodes + 1), 1.0) {
+    let weight = 1.0;
+    match client.cluster.add_node(&format!("node{}", run.settings.cluster.nodes + 1), weight) {
         Ok(report) => {
             measured.record(report.copied, workers::now() - begin);
             measured.moved_share = Some(report.copied as f64 / report.copies.max(1) as f64);
@@ -117,6 +124,7 @@ impl Client<'_> {
         self.cluster.put(self.data.key(key), &self.value, &self.options).map(|_| ())
     }
 
+    /// Reads a key, and fails unless it has the value of its last write.
     fn get(&mut self, key: u32) -> Result<(), String> {
         let report = self
             .cluster

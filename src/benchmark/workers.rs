@@ -1,4 +1,7 @@
 //! Runs workers on threads, and adds up their measurements.
+//!
+//! [`measure`] runs two phases: a warm-up, and then the measurement. In each phase, every
+//! [`Worker`] performs one operation after another on its own thread.
 
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,7 +43,8 @@ impl RunLength {
         }
     }
 
-    /// Returns the length for the `nth` of `threads` threads. The first threads take the remainder.
+    /// Returns the length for the `nth` of `threads` threads. Operations are split among the
+    /// threads, and the first threads take the remainder. A time applies to every thread in full.
     fn share(self, nth: u64, threads: u64) -> RunLength {
         match self {
             RunLength::Ops(ops) if nth < ops % threads => RunLength::Ops(ops / threads + 1),
@@ -49,8 +53,8 @@ impl RunLength {
         }
     }
 
-    /// Returns the size of the next batch after `done` operations, at most `batch`; `None` at the
-    /// end.
+    /// Returns how many operations to run next, at most `batch`, when `done` have run in the
+    /// `elapsed` time. Returns `None` once the phase is over.
     pub fn next_batch(self, batch: u64, done: u64, elapsed: Duration) -> Option<u64> {
         match self {
             RunLength::Ops(ops) if done < ops => Some(batch.min(ops - done)),
@@ -172,12 +176,12 @@ fn run_threads<W: Worker>(
     let parts: Vec<_> = thread::scope(|scope| {
         let mut handles = Vec::new();
         for (nth, worker) in (0..threads).zip(workers) {
-            let share = length.share(nth, threads);
+            let thread_length = length.share(nth, threads);
             let running = running.clone();
             handles.push(scope.spawn(move || {
                 // The sender is dropped when the thread exits or panics.
                 let _running = running;
-                run_thread::<W>(worker, share, done, run)
+                run_thread(worker, thread_length, done, run)
             }));
         }
 
@@ -215,7 +219,7 @@ fn combine(parts: Vec<ThreadResult>) -> Measurement {
     for ThreadResult { measured, .. } in parts {
         sum.ops += measured.ops;
         sum.failures.merge(measured.failures);
-        // Both have the same bounds, so everything fits.
+        // Adding cannot fail, because all histograms have the same bounds.
         let _ = sum.calls.add(measured.calls);
     }
     sum
@@ -229,11 +233,11 @@ fn run_thread<W: Worker>(
     run: &WorkloadRun,
 ) -> ThreadResult {
     let mut measured = Measurement::default();
-    let mut sent = 0;
+    let mut calls = 0;
     let begin = now();
-    let mut last = begin;
+    let mut previous_end = begin;
 
-    while length.next_batch(1, sent, last - begin).is_some() {
+    while length.next_batch(1, calls, previous_end - begin).is_some() {
         if measured.failures.count >= MAX_FAILURES || run.is_stopped() {
             break;
         }
@@ -242,18 +246,18 @@ fn run_thread<W: Worker>(
         // Read the clock only once per call, because its overhead would skew cached reads.
         let end = now();
         match outcome {
-            Ok(()) => measured.record(1, end - last),
+            Ok(()) => measured.record(1, end - previous_end),
             Err(failure) => measured.failures.add(|| failure),
         }
-        sent += 1;
-        last = end;
+        calls += 1;
+        previous_end = end;
 
         // An update after every call would make the threads contend for the counter.
-        if sent.is_multiple_of(REPORT_EVERY) {
+        if calls.is_multiple_of(REPORT_EVERY) {
             done.fetch_add(REPORT_EVERY, Ordering::Relaxed);
         }
     }
-    ThreadResult { begin, end: last, measured }
+    ThreadResult { begin, end: previous_end, measured }
 }
 
 /// Returns true half of the time.
@@ -266,7 +270,7 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
-/// With their setup, the six default rows take about ten seconds.
+/// At this duration, the default benchmark takes about ten seconds, including its setup.
 const DEFAULT_DURATION: Duration = Duration::from_secs(1);
 /// The measurement is this many times longer than the warm-up.
 const WARM_UP: u32 = 20;

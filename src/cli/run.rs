@@ -29,7 +29,8 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     let input = if interactive { LineSource::Prompt } else { commands_or_stdin(commands) };
     let options = shared.session(input, format);
     if demo {
-        return Ok(repl::demo(None, !no_pause, &options)?);
+        let only_chapter = None;
+        return Ok(repl::demo(only_chapter, !no_pause, &options)?);
     }
     if let Some(prefix) = &remove_prefix
         && let Some(url) = shared.connection.url()
@@ -65,10 +66,11 @@ fn run_subcommand(
                 Some(path) => LineSource::File(path),
                 None => LineSource::Text(String::new()),
             };
+            // Port 0 stands for any free port.
             repl::run_ui(&options(input), port.unwrap_or(0), !no_open)?
         }
         // A real engine is measured by the prompt's `benchmark` command.
-        CliCommand::Benchmark { flags, .. } if shared.is_real() => {
+        CliCommand::Benchmark { flags, .. } if shared.has_engine_or_connect() => {
             let ops = flags.ops.map(|ops| ops.to_string()).unwrap_or_default();
             run_session(shared, &options(LineSource::Text(format!("benchmark {ops}"))))?
         }
@@ -118,6 +120,7 @@ fn run_session(shared: &SharedFlags, options: &SessionOptions) -> Result<Session
     if let Some(url) = shared.connection.url() {
         return repl::run_connected(&url, &shared.engine_settings(), options);
     }
+    // In this list, `None` stands for the simulated cluster.
     let engines: Vec<_> = shared.engines.engine.iter().map(|choice| choice.0).collect();
     if engines.is_empty() {
         repl::run(options)
@@ -145,6 +148,7 @@ fn show_man_page(subcommand: Option<String>) -> io::Result<SessionStatus> {
     show_in_pager(&page, "man", &["-l", "-"])
 }
 
+/// Runs the built-in benchmark, and prints its results or its error.
 fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
     let stop = Arc::new(AtomicBool::new(false));

@@ -224,6 +224,19 @@ pub(super) struct SaveFlag {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EngineChoice(pub(super) Option<EngineKind>);
 
+impl EngineChoice {
+    pub(super) fn is_real(self) -> bool {
+        self.0.is_some()
+    }
+}
+
+impl EngineFlags {
+    /// Returns true if `--engine` names a single engine, and that is not the simulated cluster.
+    pub(super) fn has_one_real_engine(&self) -> bool {
+        self.engine.len() == 1 && self.engine[0].is_real()
+    }
+}
+
 impl ConnectFlags {
     /// Returns the URL of `--connect`. An invalid one has been rejected with the other arguments.
     pub(super) fn url(&self) -> Option<EngineUrl> {
@@ -232,11 +245,13 @@ impl ConnectFlags {
 }
 
 impl SharedFlags {
+    /// Returns the configuration of a cluster, with defaults for the flags that were not given.
     pub(super) fn config(&self) -> ClusterConfig {
         let SharedFlags { storage, request, cluster, .. } = self;
         let defaults = ClusterConfig::default();
         ClusterConfig {
-            // `--nodes` is an option of the session: a data directory may have nodes already.
+            // `session` passes on `--nodes` separately, because a data directory may have nodes
+            // already.
             nodes: defaults.nodes,
             cache_entries: storage.cache_entries.value.unwrap_or(defaults.cache_entries),
             sync: storage.sync.value.unwrap_or(defaults.sync),
@@ -256,6 +271,7 @@ impl SharedFlags {
         if self.storage.ephemeral.value { None } else { self.storage.data_dir.clone().or(default) }
     }
 
+    /// Returns the options of a prompt or a script that reads its lines from `input`.
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
         let is_prompt = matches!(input, LineSource::Standard | LineSource::Prompt);
@@ -268,6 +284,7 @@ impl SharedFlags {
         let default =
             if is_prompt { Some(from_environment.unwrap_or("./kvsim-data".into())) } else { None };
 
+        // A data directory stores these two settings, but a flag overrides them.
         let mut set_by_flags = Vec::new();
         if self.storage.sync.value.is_some() {
             set_by_flags.push(SettingName::Sync);
@@ -294,8 +311,7 @@ impl SharedFlags {
         }
     }
 
-    /// Returns true if `--engine` or `--connect` was given.
-    pub(super) fn is_real(&self) -> bool {
+    pub(super) fn has_engine_or_connect(&self) -> bool {
         !self.engines.engine.is_empty() || self.connection.connect.is_some()
     }
 
@@ -311,6 +327,7 @@ impl SharedFlags {
         }
     }
 
+    /// Returns the settings of `kvsim node`.
     pub(super) fn node(&self, flags: node::NodeFlags) -> node::NodeSettings {
         let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
         let is_alone = self.storage.recover.as_deref() == Some("alone");
@@ -324,6 +341,7 @@ impl SharedFlags {
         }
     }
 
+    /// Returns the settings of `kvsim benchmark`.
     pub(super) fn benchmark(&self, flags: &benchmark::Flags) -> benchmark::Settings {
         let default_nodes = match flags.curve {
             Some(benchmark::Curve::Nodes) => benchmark::Curve::DEFAULT_MAX_NODES,
@@ -367,6 +385,7 @@ fn level() -> impl TypedValueParser<Value = Level> {
     PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
 }
 
+/// Returns a parser of an engine's name. `sim` matches no [`EngineKind`], and so becomes `None`.
 fn engine() -> impl TypedValueParser<Value = EngineChoice> {
     let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
     PossibleValuesParser::new(names)

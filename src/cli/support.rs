@@ -1,7 +1,8 @@
 //! Rejects flags that would have no effect, and allows shared flags before the subcommand.
 //!
-//! clap rejects a flag that the subcommand does not declare. `--demo`, `--engine` and `--connect`
-//! narrow a subcommand further, so each declares its groups here.
+//! The *shared* flags ([`SharedFlags`]) come in groups, and each subcommand declares the groups
+//! that it uses. clap rejects the other flags. But the *modes* `--demo`, `--engine` and `--connect`
+//! use even fewer flags than their subcommand, so this module lists the groups of each mode.
 
 use std::ffi::OsString;
 
@@ -17,14 +18,16 @@ use crate::benchmark;
 use crate::command::cluster_flags::{NodesFlag, ReplicasFlag, SeedFlag};
 
 /// Moves the subcommand ahead of any leading shared flags, so that clap parses them as the
-/// subcommand's flags.
+/// subcommand's flags: `kvsim --seed 7 run FILE` becomes `kvsim run --seed 7 FILE`.
 ///
-/// Returns the subcommand's name if only shared flags precede it.
+/// Returns the subcommand's name. Returns `None` and moves nothing if there is no subcommand, or if
+/// anything but shared flags precedes it.
 pub(super) fn move_subcommand_first(
     program: &Command,
     arguments: &mut [OsString],
 ) -> Option<String> {
     let shared = flags_of(&[SharedFlags::augment_args]);
+    // The first argument is the program's name.
     let mut index = 1;
     loop {
         let word = arguments.get(index)?.to_string_lossy();
@@ -34,11 +37,12 @@ pub(super) fn move_subcommand_first(
         }
 
         // Skip a shared flag and its value. Any other word ends the search.
-        let (name, is_joined) = match word.split_once('=') {
+        let (name, has_inline_value) = match word.split_once('=') {
             Some((name, _)) => (name, true),
             None => (&*word, false),
         };
-        let takes_next_word = find(&shared, name)?.get_action().takes_values() && !is_joined;
+        let flag = find(&shared, name)?;
+        let takes_next_word = flag.get_action().takes_values() && !has_inline_value;
         index += if takes_next_word { 2 } else { 1 };
     }
 }
@@ -89,12 +93,13 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, matches: &ArgMatches) -> Op
 
     let name = match ignored.get_long() {
         Some(name) => format!("`--{name}`"),
+        // The positional argument of `benchmark` has no `--name`.
         None => "a WORKLOAD".to_owned(),
     };
     Some(format!("`{mode}` does not take {name}"))
 }
 
-/// Adds the flags of one group to a command.
+/// A group of flags, given as the clap function that adds them to a command.
 type FlagGroup = fn(Command) -> Command;
 
 /// Returns a command that has only the flags of `groups`.
@@ -108,7 +113,7 @@ fn find<'a>(flags: &'a Command, name: &str) -> Option<&'a Arg> {
     flags.get_arguments().find(|flag| flag.get_long() == Some(long))
 }
 
-/// The flags that `--demo` accepts. Each chapter configures its own cluster.
+/// The flags that `--demo` accepts. Each chapter of the demo configures its own cluster.
 const DEMO: &[FlagGroup] = &[SeedFlag::augment_args, SaveFlag::augment_args];
 /// The flags that `--engine` accepts.
 const ENGINE: &[FlagGroup] = &[

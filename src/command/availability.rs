@@ -1,7 +1,8 @@
 //! Errors for commands that a backend does not support.
 //!
-//! A backend only reports a missing capability. The message and the hint come from the command
-//! table.
+//! A backend, the cluster behind the prompt, only reports [`Error::Unsupported`]. This module words
+//! the message, and takes the hint from the command's [`Spec`]: either the command's own hint, or a
+//! default for the capability that it [needs](Need).
 
 use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
@@ -21,8 +22,8 @@ pub(crate) enum RealCluster {
 impl RealCluster {
     /// Rewords a backend's generic refusal, so that it names the command and what to do instead.
     ///
-    /// Other errors are unchanged. A backend that knows a more specific reason reports it as
-    /// [`Error::External`].
+    /// Other errors pass unchanged, such as the [`Error::External`] of a backend that knows a more
+    /// specific reason.
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
         if !matches!(error.cluster_error(), Some(Error::Unsupported { .. })) {
             return error;
@@ -80,7 +81,7 @@ fn refused_form(parsed: &ParsedCommand) -> String {
             "`addnode` with `--weight`, `--zone` or `--via`"
         }
         Command::Operator(OperatorCommand::RemoveNode { .. }) => "`removenode` with several nodes",
-        // `abort` works after a refused `begin`.
+        // "`abort` is not available" would be wrong: it closes what a refused `begin` has opened.
         Command::Transaction(_) => "a transaction",
         _ => return format!("`{}`", parsed.spec.name),
     };

@@ -1,4 +1,8 @@
 //! Bulk commands: `fill N`, `load FILE` and `dump FILE`. Each file format has its own module.
+//!
+//! `fill` and `load` keep many puts in flight through a [`PutWindow`]. `dump` lists the keys, then
+//! reads them in batches. A file with no [`FileFormat`] (`None`) has kvsim's native format,
+//! [`lines`].
 
 mod input;
 mod json_lines;
@@ -106,6 +110,8 @@ pub(super) fn load(
     let mut file = open(path, open_input, layout, backend.max_value())
         .map_err(|problem| file_error(problem, 0))?;
     let mut puts = PutWindow::new();
+
+    // Start a put for each record, until the file ends, a record is invalid or the user interrupts.
     let mut last_line = 0;
     let mut next_report = LINES_PER_REPORT;
     let end = loop {
@@ -184,8 +190,9 @@ fn open(
     layout: &FileLayout,
     max_value: usize,
 ) -> Result<Box<dyn Records>, FileProblem> {
-    // Escaping expands a byte to at most six in JSON, versus four in the native format.
-    let input = Input::open(path, open_input, 2 * lines::max_line(max_value))?;
+    // The native format escapes a byte as at most four, but JSON as up to six. So double the limit.
+    let max_line = 2 * lines::max_line(max_value);
+    let input = Input::open(path, open_input, max_line)?;
     Ok(match layout.format.or(FileFormat::from_path(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
         Some(FileFormat::Csv) => Box::new(table::TableReader::csv(input, layout)?),
@@ -238,7 +245,7 @@ pub(super) fn dump(
         return Err(file_error("kvsim cannot write this format", remedy));
     }
 
-    // Fail early. The final rename checks again.
+    // Refuse an existing file before reading any key. The final rename checks again.
     let is_stream = paths::is_stream(path);
     if !is_stream && path.symlink_metadata().is_ok() {
         return Err(write_error(ErrorKind::AlreadyExists.into()));
@@ -339,13 +346,14 @@ fn write_lines(
     Ok(size)
 }
 
-/// Reads every key as [`dump`] does, but writes no file.
+/// Reads every key as [`dump`] does, but writes no file. A replay of the session runs this in place
+/// of a `dump`.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     let Ok(Scanned { found, skipped }) = backend.scan() else { return };
     if has_unreadable_range(backend, &skipped, options) {
         return;
     }
-    // The original dump has reported any error.
+    // Ignore errors, because the user has already seen the result of the `dump`.
     let _ = read_keys(backend, &found, options, &mut |_| {}, |_| Ok(()));
 }
 
@@ -382,15 +390,16 @@ fn read_keys(
             }
         }
 
-        // A scan does not report sizes, so assume that the next values are like these.
+        // Size the next batch to about `MAX_BYTES`. A scan does not report the sizes of values, so
+        // assume that the next ones are like these.
         let mean_bytes = (bytes / batch_size).max(1);
         batch_size = (MAX_BYTES / mean_bytes).clamp(1, backend.max_batch());
     }
     Ok(())
 }
 
-/// Returns true if some range has too few live replicas for a read. The scan could then silently
-/// miss acknowledged keys.
+/// Returns true if some range of the ring has too few replicas for a read without the `skipped`
+/// nodes, which are down. The scan could then silently miss acknowledged keys.
 fn has_unreadable_range(
     backend: &mut impl Backend,
     skipped: &[String],
@@ -434,6 +443,7 @@ pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
     )
 }
 
+/// Puts a single key, and waits for the reply.
 pub(super) fn put(
     backend: &mut impl Backend,
     key: &[u8],
@@ -444,6 +454,7 @@ pub(super) fn put(
     Ok(backend.call(request)?.into_written())
 }
 
+/// Reads a single key, and waits for the reply.
 pub(super) fn get(
     backend: &mut impl Backend,
     key: &[u8],

@@ -1,7 +1,8 @@
 //! The flags that describe a simulated cluster. The command line and a script's `# with:` line both
 //! take them.
 //!
-//! A flag that some subcommand accepts on its own forms a separate group.
+//! Some subcommands accept only a few of these flags. Such a flag has a struct of its own, like
+//! [`SeedFlag`], which those subcommands can flatten into their arguments.
 
 use clap::{Args, value_parser};
 use kvsim_core::types::{MAX_NODES, MAX_REPLICAS};
@@ -147,7 +148,8 @@ pub(super) fn parse_latency(text: &str) -> Result<Latency, String> {
         CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
             format!("expected {expected} at character {at}")
         }
-        // clap adds the code and the value. Its tip is printed as the hint.
+        // This text becomes part of a usage error, which has its own code and repeats the path. The
+        // command line prints a "tip:" line as the hint.
         CommandError::File { problem, remedy, .. } => format!("{problem}\n  tip: {remedy}"),
         error => error.to_string(),
     })

@@ -63,15 +63,17 @@ pub enum UsageError {
     NoClients,
     /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed { command: &'static str },
-    /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove
-    /// nodes.
+    /// `remove` names a node, but it is an alias of `del` and deletes keys. `is_guest` is set on an
+    /// external etcd, Valkey or Redis cluster, where the hint does not offer `removenode`.
     NodeOrKey { name: String, is_guest: bool },
     /// No transaction is current, or none has this `name`. `open` lists the open ones.
-    /// `indeterminate` is a commit with an unknown outcome that the user may mean.
+    /// `indeterminate` names a transaction that the user may mean, whose commit had an unknown
+    /// outcome.
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
-    /// The command names a transaction whose commit `goto` has left in flight.
+    /// The command names a transaction that is still committing, because `goto` has stopped at a
+    /// time during its commit.
     CommitInFlight { name: String },
     /// `back` was asked to undo more changes than the session has made.
     NothingToUndo { requested: usize, available: usize },
@@ -92,7 +94,7 @@ impl UsageError {
     }
 
     /// Returns the name of the command, or what was typed if it is unknown. `None` if the line
-    /// could not be split.
+    /// could not be split, or if the error does not tell which command failed.
     pub(crate) fn command(&self) -> Option<&str> {
         match self {
             Self::UnknownCommand { typed, .. } | Self::ShellCommand { typed, .. } => Some(typed),
@@ -271,8 +273,8 @@ pub enum CommandError {
     /// The put for `line` (1-based) of a `load` failed. Earlier lines have stored `keys` keys, and
     /// later ones up to `last_sent` may have been written.
     Load { path: String, line: u64, keys: u64, last_sent: u64, cause: Box<Diagnostic> },
-    /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a
-    /// `load`.
+    /// The put for the key with this `number` in a `fill` failed. Later keys up to `last_sent` may
+    /// have been written.
     Fill { number: u64, last_sent: u64, cause: Box<Diagnostic> },
     /// E142: the replay that `action` needs is not possible. The session is unchanged.
     CannotReplay { action: &'static str, why: String, remedy: String },
@@ -415,7 +417,7 @@ pub(super) fn keys_loaded(keys: u64) -> String {
     format!("{} {} loaded", counted(keys, "key"), if keys == 1 { "was" } else { "were" })
 }
 
-/// Returns a phrase such as `only the first 3 lines are`.
+/// Returns the start of a sentence such as "only the first 3 lines are run", without its last word.
 pub(crate) fn lines_are(count: u64) -> String {
     match count {
         0 => "no lines are".to_owned(),
@@ -424,6 +426,7 @@ pub(crate) fn lines_are(count: u64) -> String {
     }
 }
 
+/// Returns the hint for an unknown help topic that resembles no known one.
 fn other_help(typed: &str) -> &'static str {
     if typed.to_ascii_uppercase().starts_with("KV-E") {
         "run `kvsim guide errors` in your shell"

@@ -1,4 +1,10 @@
 //! Executes commands on a [`CommandBackend`]. The results are data; nothing is printed here.
+//!
+//! [`execute`] passes each group of commands to a function of its own: see `dispatch`.
+//!
+//! In the simulator, `goto` can stop virtual time in the middle of a command, which leaves the
+//! command's requests in flight. Each is tagged with a [`RequestSender`] if needed, so that
+//! `take_ended` can still build the command's response when the reply arrives.
 
 use kvsim_core::types::{
     DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
@@ -54,14 +60,14 @@ pub(crate) fn execute_with(
 ) -> Result<Response, CommandError> {
     // Running the command consumes it, so first take what is needed afterwards.
     let sender = sender_of(&command);
-    let current = transaction::current(backend);
-    let change = match current {
+    let current_transaction = transaction::current(backend);
+    let key_change = match current_transaction {
         // In a transaction, a conditional write or an increment only reads.
         Some(_) => None,
-        None => change_of(&command).cloned(),
+        None => key_change_of(&command).cloned(),
     };
 
-    let result = dispatch(backend, command, current, open_input, progress);
+    let result = dispatch(backend, command, current_transaction, open_input, progress);
     if let Some(sender) = sender {
         record_sender(backend, &sender);
     }
@@ -72,29 +78,29 @@ pub(crate) fn execute_with(
         }
         // Hints depend on the state of the cluster, so they are added right after the failure.
         Err(CommandError::Cluster { error, .. }) => {
-            let hints = Hints::new(backend).for_change(change.as_ref());
+            let hints = Hints::new(backend).for_change(key_change.as_ref());
             Err(CommandError::with_hints(*error, &hints))
         }
         other => other,
     }
 }
 
-/// Runs a command, as a step of the `current` transaction if there is one.
+/// Runs a command, as a step of the transaction named `current_transaction` if there is one.
 fn dispatch(
     backend: &mut impl CommandBackend,
     command: Command,
-    current: Option<String>,
+    current_transaction: Option<String>,
     open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    if current.is_some()
+    if current_transaction.is_some()
         && let Some(command_name) = transaction::refused_name(&command)
     {
         return transaction::refuse_step(backend, command_name);
     }
 
     match command {
-        Command::Data(command) => match current {
+        Command::Data(command) => match current_transaction {
             Some(name) => transaction::take_step(backend, name, command),
             None => access_keys(backend, command).map_err(CommandError::from),
         },
@@ -114,7 +120,8 @@ fn dispatch(
     }
 }
 
-/// Returns the sender of the command's requests, if their replies do not render in the usual way.
+/// Returns the tag for the command's requests, or `None` if a request alone determines how its
+/// reply is shown. For example, `exists` sends a get, but does not print the value.
 fn sender_of(command: &Command) -> Option<RequestSender> {
     match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
@@ -126,7 +133,7 @@ fn sender_of(command: &Command) -> Option<RequestSender> {
 }
 
 /// Returns the conditional write or the increment that the command sends.
-fn change_of(command: &Command) -> Option<&KeyChange> {
+fn key_change_of(command: &Command) -> Option<&KeyChange> {
     match command {
         Command::Data(DataCommand::Change { change, .. }) => Some(change),
         Command::Time(TimeCommand::Explain { action, .. }) => action.change(),
@@ -182,7 +189,8 @@ pub(crate) fn take_ended(
         }
         written => {
             let report = written.into_written();
-            // Only a change reports its value. A put has it in the request, and a delete has none.
+            // The value of a conditional write or an increment is in the report, and that of a put
+            // is in the request. A delete has none.
             let value = report.value.as_ref().or(action.value()).cloned();
             match value {
                 Some(value) => Response::Put(PutResponse { value, report, ttl }),
@@ -309,7 +317,7 @@ fn administer(
 fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result<Response, Error> {
     let has_ring = backend.inspection().is_ok();
     Ok(match command {
-        // Only the servers have addresses, which other programs need.
+        // Real servers are listed with their addresses, which other programs need.
         InspectCommand::Nodes if let Ok(servers) = backend.servers() => {
             Response::Store(StoreResponse::Nodes(servers.servers_report()))
         }
@@ -578,7 +586,8 @@ fn kill(
         return Ok(Response::Faulted(backend.faults()?.inject(fault)?));
     }
 
-    // The requests that the node coordinates are orphaned. Only the simulator knows them.
+    // The requests that the node coordinates become *orphans*: they lose their coordinator. Only
+    // the simulator knows them.
     let mut orphans = match backend.simulator() {
         Some(cluster) => cluster.inspect().requests_in_flight(),
         None => Vec::new(),
@@ -662,7 +671,8 @@ fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels)
     ))
 }
 
-/// Lists the keys of the node called `name`, or else the copies of the key.
+/// Lists the keys of the node called `name`. If there is no such node, or `is_key` is set, lists
+/// the copies of the key `name`.
 fn show_named(
     cluster: &mut dyn Inspection,
     name: Vec<u8>,

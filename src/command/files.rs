@@ -20,7 +20,7 @@ use tempfile::NamedTempFile;
 use super::paths::is_stream;
 use super::{CommandError, ParsedCommand, escape};
 
-/// The files that the commands of one source may use.
+/// The files that commands may use. This depends on their source: the user or a script.
 #[derive(Clone, Debug, Default)]
 pub enum FileAccess {
     /// Any file that the user can access.
@@ -39,7 +39,8 @@ impl FileAccess {
         if is_trusted {
             return FileAccess::Any;
         }
-        // Ignore symlinks such as /dev/stdin, whose parent is not the script's directory.
+        // Only a regular file has a script directory. For a symlink such as /dev/stdin, the parent
+        // would be /dev.
         let script_dir = match path {
             Some(path) if path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()) => {
                 parent(path).canonicalize().ok()
@@ -81,19 +82,14 @@ impl FileAccess {
         if is_written { self.check_create(path) } else { self.check_read(path) }
     }
 
-    /// Returns the rule that reading `path` would break. A missing file passes: its command reports
-    /// it.
+    /// Returns the rule that reading `path` would break. A missing file breaks no rule, because
+    /// the command reports that error itself.
     pub(super) fn check_read(&self, path: &Path) -> Result<(), &'static str> {
         let FileAccess::Confined { script_dir } = self else { return Ok(()) };
         let mut roots = working_dir().into_iter().chain(script_dir.clone());
         let target = match resolve(path) {
             Some(target) if roots.any(|root| is_visible_below(&target, &root)) => target,
-            _ => {
-                return Err(
-                    "a script may read only visible files below its own directory and the \
-                            working directory",
-                );
-            }
+            _ => return Err(ONLY_VISIBLE_FILES),
         };
 
         // A FIFO or a device may never end.
@@ -113,7 +109,7 @@ impl FileAccess {
         if target.exists() {
             return Err(ONLY_NEW_FILES);
         }
-        // A new file there could act as a WAL removal marker.
+        // A file with the name of the removal marker would make a node's WAL count as removed.
         if target.ancestors().any(is_data_dir) {
             return Err("a script may not write into a data directory");
         }
@@ -294,6 +290,8 @@ fn has_hidden_flag(_: &Path) -> bool {
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(super) const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const ONLY_VISIBLE_FILES: &str =
+    "a script may read only visible files below its own directory and the working directory";
 const ONLY_NEW_FILES: &str = "a script may not overwrite a file";
 /// Trust alone would not help: `dump` never overwrites.
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";

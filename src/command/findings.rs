@@ -25,7 +25,7 @@ pub struct Findings {
 /// A table whose rows all have the same columns. The first column identifies a row.
 #[derive(Clone, Debug)]
 pub struct FigureTable {
-    /// Its name in JSON, where it is a list of objects.
+    /// The JSON field that holds the table, as a list with one object per row.
     pub field: &'static str,
     /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Figure>>,
@@ -80,8 +80,8 @@ pub struct Plot {
     pub x_label: String,
     /// The scale of the vertical axis.
     pub y_scale: Scale,
-    /// At most three named curves, each with its points from left to right. A height that is NaN
-    /// leaves a gap.
+    /// At most three curves, each with its name and its (x, y) points from left to right. A y that
+    /// is NaN leaves a gap.
     pub curves: Vec<(String, Vec<(f64, f64)>)>,
     /// Shaded spans of the horizontal axis, each with its start, its end and its label.
     pub bands: Vec<(f64, f64, String)>,

@@ -1,6 +1,10 @@
 //! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all
 //! read.
 //!
+//! The table, [`SPECS`], has a [`Spec`] for each command. The parser [finds](find) the `Spec` by a
+//! statement's first word, checks each argument against its [`ArgKind`], and calls the `Spec`'s
+//! `build` function to get a [`Command`].
+//!
 //! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The
 //! compiler then points out what is missing.
 
@@ -45,9 +49,10 @@ pub struct Spec {
     /// The command's strongest effect. Some forms do less: see
     /// [`ParsedCommand`](super::ParsedCommand).
     pub effect: Effect,
-    /// Overrides the default hint shown when live nodes do not support the command.
+    /// The hint to show if the command is not available on live kvsim nodes. `None` selects the
+    /// default hint for its `need`.
     pub on_nodes: Option<&'static str>,
-    /// Like `on_nodes`, for a real engine.
+    /// Like `on_nodes`, for a real engine such as etcd.
     pub on_engines: Option<&'static str>,
     /// The arguments in order, with the optional ones last.
     pub arguments: &'static [Argument],
@@ -76,14 +81,14 @@ pub enum Need {
     Faults,
     /// Virtual time, with its events.
     Time,
-    /// None: the session handles the command itself.
+    /// No capability, because the session handles the command itself.
     Session,
 }
 
 /// A command's effect on the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Nothing. `source` has the effects of its lines, but none of its own.
+    /// Has no effect. This includes `source`, whose lines each have their own effect.
     Looks,
     /// Reads keys as a client, which takes time and changes caches.
     Reads,
@@ -116,7 +121,7 @@ pub struct Flag {
 }
 
 named_enum! {
-    /// The type of an argument. Its name completes the sentence "'x' is not ..".
+    /// The type of an argument. The string of each variant completes the error "'x' is not ..".
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ArgKind {
         /// The name of a node that is a member.
@@ -258,7 +263,8 @@ impl ArgKind {
         }
     }
 
-    /// Returns the files that `typed` names. There is no wildcard arm: each new kind must decide.
+    /// Returns the files that an argument of this kind names. The match lists every kind, so that a
+    /// new kind that names a file cannot be overlooked.
     fn files(self, typed: &str) -> Vec<PathBuf> {
         match self {
             Self::Path => vec![typed.into()],
@@ -372,7 +378,8 @@ impl Spec {
     }
 
     /// Returns the index in `arguments` for the next word, after `count` arguments have been read.
-    /// It is out of range if no more are allowed.
+    /// For `mput KEY VALUE ..` the indexes are 0, 1, 0, 1 and so on. The index is out of range if
+    /// no more arguments are allowed.
     pub(crate) fn argument_index(&self, count: usize) -> usize {
         let first_repeated = self.arguments.len().saturating_sub(self.repeats);
         if self.repeats == 0 || count < first_repeated {

@@ -10,7 +10,7 @@ const WIDTH: usize = 79;
 /// The width of the usage column. Longer usages get their own line.
 const USAGE_WIDTH: usize = 21;
 
-/// The commands of the first screen. A new one has to replace another.
+/// The commands that a bare `help` lists. They fill one screen, so a new one must replace another.
 const BASICS: [&str; 18] = [
     "put",
     "get",
@@ -31,12 +31,13 @@ const BASICS: [&str; 18] = [
     "demo",
     "exit",
 ];
+/// The rows below the basic commands: a usage and its description.
 const MORE_HELP: [(&str, &str); 3] = [
     ("help all", "list all commands: faults, time, lessons and more"),
     ("help put", "explain a command, with an example"),
     ("help quorum", "explain a term"),
 ];
-/// The basic help for real engines, where some commands behave differently.
+/// The rows of a bare `help` on a real engine, where some commands behave differently.
 const ON_ENGINES: [(&str, &str); 16] = [
     ("put KEY VALUE", "write a key (`get` reads it, and `del` deletes it)"),
     ("where KEY", "name the replicas of a key"),
@@ -144,10 +145,12 @@ fn everything(width: usize) -> Vec<String> {
     lines
 }
 
-/// Formats a usage with its description, which moves to the next line if needed.
+/// Formats a usage and its description as two columns. The description moves to the next line
+/// unless two spaces fit between them.
 fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
-    // In a narrow window, a column for the syntax would take more than half of each line.
-    let indent = if width < 2 * (USAGE_WIDTH + 4) { 6 } else { USAGE_WIDTH + 4 };
+    // In a narrow window, the usage column would take more than half of each line.
+    let column = USAGE_WIDTH + 4; // two spaces on each side
+    let indent = if width < 2 * column { 6 } else { column };
     let usage = format!("  {usage}");
     if usage.len() + 2 <= indent {
         fold(&format!("{usage:indent$}{brief}"), width, indent)
@@ -166,7 +169,7 @@ fn example(line: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Explains one command: usage, other names, what it does, flags, and an example that works now.
+/// Explains one command: usage, other names, what it does, flags, and an example.
 fn explain(spec: &Spec, width: usize) -> Vec<String> {
     // The usage breaks only after a closing bracket, so a flag stays together with its value.
     let mut lines = flow("", spec.usage().split_inclusive("] ").map(str::trim_end), " ", width);

@@ -1,4 +1,4 @@
-//! Chooses the hint for an error of the cluster.
+//! Chooses the hint for an error of the cluster: the `hint:` line that tells the user what to do.
 //!
 //! An [`Error`] holds only facts. What the user can do about it depends on the backend: a real node
 //! has to be started again and waited for, while a simulated one needs `restart` and `advance`.
@@ -19,7 +19,7 @@ use kvsim_sim::api::{Diagnostic, Error, LostMajority, Obstacles, StorageError};
 
 use super::CommandBackend;
 
-/// The circumstances of an error.
+/// Words the hints for one kind of backend. Start at [`Hints::hint`].
 #[derive(Debug)]
 pub(crate) struct Hints<'a> {
     target: Target,
@@ -51,6 +51,7 @@ impl<'a> Hints<'a> {
         let target = if let Some(cluster) = backend.simulator() {
             Target::Simulator(cluster.inspect().obstacles())
         } else if backend.faults().is_ok() {
+            // A backend that can inject faults also has `kill` and `restart`.
             Target::Prompt
         } else {
             Target::Client
@@ -185,7 +186,7 @@ impl<'a> Hints<'a> {
         })
     }
 
-    /// Says how to get a leader.
+    /// Says how to get a leader, given the nodes that prevent an election.
     pub(crate) fn elect(&self, lost: &LostMajority) -> String {
         if let Target::Simulator(obstacles) = &self.target
             && let Some(advice) = simulated::regain_votes(obstacles)
@@ -193,6 +194,7 @@ impl<'a> Hints<'a> {
             return advice;
         }
 
+        // An unfinished forced removal has appointed new voters, so the old ones must stay down.
         if lost.has_appointment && !lost.down.is_empty() {
             let removal = self.forced_removal(&lost.down);
             return format!(
@@ -204,7 +206,7 @@ impl<'a> Hints<'a> {
             let remedy = self.restart_or_remove(&lost.down);
             return match self.target {
                 Target::Simulator(_) => remedy,
-                // A live node may not have heard of an appointment that another has made.
+                // The node that answered may not know of a forced removal that another has begun.
                 Target::Prompt | Target::Client | Target::Node => {
                     format!("{remedy}, but never start a node that a forced removal has named")
                 }
@@ -236,12 +238,12 @@ impl<'a> Hints<'a> {
         match &self.target {
             Target::Simulator(obstacles) => match &simulated::end_faults(obstacles, names)[..] {
                 [] => self.wait(names),
-                commands => run(commands),
+                commands => suggest(commands),
             },
             Target::Prompt => {
                 let commands: Vec<String> =
                     names.iter().map(|name| format!("restart {name}")).collect();
-                run(&commands)
+                suggest(&commands)
             }
             Target::Client | Target::Node => format!("start {} again", list(names)),
         }
@@ -269,14 +271,16 @@ impl<'a> Hints<'a> {
         format!("`removenode {} --force`{place}", names.join(" "))
     }
 
-    /// Says how to let the cluster catch up. In the simulator, that includes the named nodes.
+    /// Says how to let the cluster catch up. The simulator's advice also restarts the nodes in
+    /// `names`, which may be empty.
     fn wait(&self, names: &[String]) -> String {
         match &self.target {
-            Target::Simulator(obstacles) => run(&simulated::settle(obstacles, names)),
+            Target::Simulator(obstacles) => suggest(&simulated::settle(obstacles, names)),
             Target::Prompt | Target::Client | Target::Node => "wait a few seconds".to_owned(),
         }
     }
 
+    /// Says how to let the ring change in progress finish.
     fn finish_change(&self) -> String {
         // Without a majority of the voters, time alone does not help.
         if let Target::Simulator(obstacles) = &self.target {
@@ -306,6 +310,8 @@ impl<'a> Hints<'a> {
         format!("{remedy}{removal}, then try again")
     }
 
+    /// Says how to recover the last ring change, which only the nodes in `gone` know of. `gone` is
+    /// empty if the only node has lost the change from its WAL.
     fn forgotten_change(&self, gone: &[String]) -> String {
         if gone.is_empty() {
             return "exit, and open the directory again with `--recover prefix`".to_owned();
@@ -314,7 +320,7 @@ impl<'a> Hints<'a> {
         let mut commands: Vec<String> = gone.iter().map(|name| format!("restart {name}")).collect();
         commands.push("advance 5s".to_owned());
         commands.extend(gone.iter().map(|name| format!("kill {name}")));
-        format!("{} so that the others learn of it, then try again", run(&commands))
+        format!("{} so that the others learn of it, then try again", suggest(&commands))
     }
 
     fn storage(&self, error: &StorageError) -> String {
@@ -351,6 +357,7 @@ impl<'a> Hints<'a> {
             }
             other => other.general_advice(),
         };
+        // The general advice is also for users of the library, so it does not name the flag.
         hint.replace("another directory", "another `--data-dir`")
     }
 
@@ -370,7 +377,7 @@ impl<'a> Hints<'a> {
         }
     }
 
-    /// Says how to unblock the restore of a node.
+    /// Says how to unblock the restore of a node that has lost data, and waits for `wait.nodes`.
     fn restore(&self, wait: &RestoreWait) -> String {
         if wait.nodes.is_empty() {
             "wait until the leader has restored it (if it does not, `POST /repair` shows why)"
@@ -401,7 +408,7 @@ fn existing(noun: &str, names: &[String]) -> String {
 }
 
 /// Suggests commands as one line that can be pasted.
-fn run(commands: &[String]) -> String {
+fn suggest(commands: &[String]) -> String {
     format!("run `{}`", commands.join("; "))
 }
 

@@ -38,9 +38,11 @@ pub(crate) fn significant(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),
         ..0.0 => format!("-{}", significant(-number)),
+        // From 99.95 on, a number rounds to at least 100 and needs no decimals.
         99.95..1e15 => grouped(number.round() as u64),
         0.000_099_95..99.95 => {
-            // The division allows for rounding up: 9.996 is shown as 10.0, not as 10.00.
+            // The exponent is the power of ten of the first digit. The division gives a number that
+            // rounds up the next exponent: 9.996 is shown as 10.0, not as 10.00.
             let exponent = libm::log10(number / 0.9995).floor();
             let decimals = (2.0 - exponent) as usize;
             format!("{number:.decimals$}")
@@ -55,7 +57,7 @@ pub(super) fn share(part: u64, whole: u64) -> String {
 }
 
 /// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. The unit is chosen after
-/// rounding.
+/// rounding, so 999,500 bytes are `1.0 MB`, not `1000 KB`.
 pub(crate) fn bytes(number: u64) -> String {
     match number {
         0..1_000 => counted(number, "byte"),

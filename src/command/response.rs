@@ -14,8 +14,9 @@ use serde::Serialize;
 
 use super::grammar::HelpSubject;
 
-/// The response of one command. Each variant names the command; `now` is always virtual time.
-/// With `verbose`, the text has hashes, versions and epochs too.
+/// The response of one command. The doc of each variant names the command. `now` is always virtual
+/// time, and `notes` are sentences for the user. With `verbose`, the text also has hashes, versions
+/// and epochs.
 ///
 /// The serialized fields are the JSON that users see, so their names and order must not change. A
 /// skipped variant has computed fields, and needs an arm in [`json`](super::render::json).
@@ -62,7 +63,7 @@ pub enum Response {
     /// `exists`
     #[serde(skip)]
     Exists(ReadReport),
-    /// One request of a multi-key command that `goto` interrupted
+    /// The request that was in flight when `goto` stopped a command such as `mput`, once it ends
     #[serde(skip)]
     Part { operation: OperationKind, key: Key, response: Box<Response> },
     /// `mput`
@@ -219,7 +220,8 @@ pub enum Response {
     /// `config NAME VALUE`
     #[serde(skip)]
     Configured(SettingChange),
-    /// `config vnodes N`, with the largest share of the ring that a node had before, and has now
+    /// `config vnodes N`, which replays the session's `commands` on the new ring. `largest_share`
+    /// is the largest share of the ring that a node owns, as `[before, after]`.
     #[serde(skip)]
     Replayed { change: SettingChange, commands: usize, largest_share: [f64; 2] },
     /// `clock`
@@ -238,7 +240,7 @@ pub enum Response {
     /// `check`. With `lists` every invariant is listed.
     #[serde(skip)]
     Checked { report: CheckReport, lists: bool },
-    /// The verdict on a session's history.
+    /// The verdict on whether a session's history is linearizable
     #[serde(skip)]
     Judged { verdict: Box<Verdict>, notes: Vec<String> },
     /// `timing`

@@ -1,11 +1,15 @@
 //! Splits a line into statements and words.
 //!
-//! Double quotes support redis-cli's escapes: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an
-//! error. Single quotes hold anything but a single quote, as in the shell. Outside quotes a
-//! backslash is an ordinary byte. A double quote may begin inside a word, but must end the word.
-//! An apostrophe inside a word is an ordinary byte too, unless it follows the `=` of a flag.
 //! Outside quotes, `;` and newlines separate statements, and `#` at the start of a word begins a
-//! comment that runs to the end of the line. Words need not be UTF-8.
+//! comment that runs to the end of the line. Words need not be UTF-8. Quotes work like this:
+//!
+//! - `"a\tb"`: double quotes support redis-cli's escapes, `\n \r \t \b \a \\ \"` and `\xHH`. Any
+//!   other escape is an error. Outside double quotes, a backslash is an ordinary byte.
+//! - `'a b'`: single quotes hold anything but a single quote, as in the shell.
+//! - `a"b c"`: a double quote may open inside a word.
+//! - `it's`: a single quote inside a word is an ordinary byte, except after the `=` of a flag, as
+//!   in `--key='a b'`.
+//! - `"a"b` is an error, because a closing quote must end the word.
 //!
 //! Text pasted from a web page also works: no-break spaces count as spaces, and a leading prompt is
 //! skipped.
@@ -23,8 +27,8 @@ use super::escape;
 pub struct Word {
     /// The bytes, with escapes decoded.
     pub bytes: Vec<u8>,
-    /// True if any part was quoted, other than the value of a flag (`--key="a b"`). A quoted word is
-    /// never a flag.
+    /// True if any part was quoted, other than the value of a flag (`--key="a b"`). A quoted word
+    /// is never a flag.
     pub quoted: bool,
 }
 
@@ -34,6 +38,7 @@ impl Word {
         if self.quoted {
             return escape::word(&self.bytes).into();
         }
+        // Quote only the value of `--flag=value`, because a quoted word is never a flag.
         if self.bytes.starts_with(b"--")
             && let Some(equals) = self.bytes.iter().position(|byte| *byte == b'=')
             && let (flag, value) = self.bytes.split_at(equals + 1)
@@ -41,7 +46,7 @@ impl Word {
         {
             return format!("{flag}{}", escape::word(value)).into();
         }
-        // `printable` borrows the text unless it had to escape something, which takes quotes.
+        // `printable` returns an owned string if it had to escape a byte. Escapes need quotes.
         match escape::printable(&self.bytes) {
             Cow::Borrowed(plain) => plain.into(),
             Cow::Owned(_) => escape::word(&self.bytes).into(),
@@ -91,8 +96,10 @@ pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     // The line is read twice. Keeping the statements of the first pass would take many times the
     // line's size.
     let statements = Statements { rest: line };
-    // Only quotes and too many words can make it malformed.
-    if line.len() > MAX_WORDS || line.contains(&b'"') || line.contains(&b'\'') {
+    // Skip the first pass if it cannot fail. Only quotes and too many words make a line malformed,
+    // and each word takes at least one byte.
+    let may_have_too_many_words = line.len() > MAX_WORDS;
+    if may_have_too_many_words || line.contains(&b'"') || line.contains(&b'\'') {
         for statement in statements.clone() {
             statement?;
         }
@@ -164,16 +171,17 @@ impl<'a> Statements<'a> {
         // Read up to the first quote of either kind.
         let mut bytes =
             self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
-        // An apostrophe opens a quote only at the start of a word, or of a flag's value.
-        let awaits_value = |bytes: &[u8]| bytes.starts_with(b"--") && bytes.ends_with(b"=");
-        if !bytes.is_empty() && !awaits_value(&bytes) {
+        // A single quote opens only at the start of a word, or after `--flag=`. Anywhere else, read
+        // past it.
+        let is_flag_prefix = |bytes: &[u8]| bytes.starts_with(b"--") && bytes.ends_with(b"=");
+        if !bytes.is_empty() && !is_flag_prefix(&bytes) {
             bytes.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
         }
 
         let Some(&quote @ (b'"' | b'\'')) = self.rest.first() else {
             return Ok(Word { bytes, quoted: false });
         };
-        let quoted = !awaits_value(&bytes);
+        let quoted = !is_flag_prefix(&bytes);
         bytes.extend(self.quoted_text(quote)?);
         Ok(Word { bytes, quoted })
     }
@@ -215,7 +223,8 @@ impl<'a> Statements<'a> {
     }
 }
 
-/// Returns true if `byte` is certain not to end a word or a comment, or to open a quote.
+/// Returns true if `byte` can neither end a word or a comment nor open a quote. White space and
+/// both quotes come before `(` in ASCII, and the bytes of a no-break space come after `~`.
 #[inline]
 fn is_plain(byte: u8) -> bool {
     (b'('..=b'~').contains(&byte) & (byte != b';')

@@ -7,7 +7,7 @@
 /// The longest word that is compared, in characters. This bounds the work, which is quadratic.
 const MAX_COMPARED: usize = 32;
 
-/// Returns the command that other programs call `typed`.
+/// Returns the kvsim command for a word that people try instead, such as `del` for `rm`.
 pub(crate) fn synonym(typed: &str) -> Option<&'static str> {
     let typed = typed.to_ascii_lowercase();
     SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
@@ -43,8 +43,8 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("clock", &["time", "now"]),
 ];
 
-/// Translates a Redis command whose counterpart takes other arguments. Missing arguments stay as
-/// placeholders.
+/// Translates a Redis command whose counterpart takes other arguments. For example, `setex a 5`
+/// becomes `put a VALUE --ttl 5s`: a missing argument stays as a placeholder.
 pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
     let (_, names, template) =
         REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;

@@ -29,7 +29,17 @@ pub(crate) static TOPICS: LazyLock<Vec<Topic>> = LazyLock::new(|| {
     glossary.split("\n## ").filter_map(read).collect()
 });
 
-/// Reads a section of the glossary: names, text, example and page, a paragraph each.
+/// Reads a section of the glossary, after its `## `. Returns `None` unless it has four paragraphs:
+///
+/// ```text
+/// quorum, majority
+///
+/// A quorum is a majority of a key's replicas: ..
+///
+/// `explain put apple 1; explain get apple`
+///
+/// More: `kvsim guide PAGE`
+/// ```
 fn read(section: &'static str) -> Option<Topic> {
     let paragraphs: Vec<&str> = section.split("\n\n").collect();
     let [names, text, example, more] = paragraphs[..] else { return None };

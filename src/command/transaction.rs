@@ -2,16 +2,20 @@
 //! between them.
 //!
 //! Transactions are optimistic. A read goes to the cluster immediately, and its result becomes a
-//! commit condition. Writes are buffered until the commit. An open transaction holds no locks, so
-//! one user can interleave several.
+//! commit condition. Writes are buffered until the commit. The transaction's *draft* collects both.
+//! An open transaction holds no locks, so one user can interleave several. Commands on keys go to
+//! the *current* one.
 //!
 //! A *step* is a key command or an unparsable line. A failed step *spoils* its transaction, as in
 //! PostgreSQL: later steps are rejected and the commit writes nothing. This prevents partial
 //! commits.
 //!
-//! After an indeterminate commit, `commit NAME` resends the same conditions and writes. Starting
-//! over would be unsafe: the new transaction might read the first one's writes, and with concurrent
-//! clients no read can tell whether the first one committed.
+//! A commit is *indeterminate* if it may or may not have taken effect, as after a timeout. Then
+//! `commit NAME` *repeats* it, with the same conditions and writes. Starting over would be unsafe:
+//! the new transaction might read the first one's writes, and with concurrent clients no read can
+//! tell whether the first one committed.
+//!
+//! The entry points are [`control`] for the four commands, and [`take_step`] for a key command.
 
 use kvsim_core::types::{
     CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value,
@@ -36,13 +40,14 @@ pub(super) fn control(
 ) -> Result<Response, CommandError> {
     let runs_transactions = backend.runs_transactions();
     let open = backend.open_transactions()?;
-    // Without transaction support, only allow cleaning up after a rejected `begin`.
+    // A backend without transactions rejects `begin`. The failed `begin` still opens a spoiled
+    // transaction, so the other commands must work until the user has closed that one.
     let is_begin = matches!(command, TransactionCommand::Begin { .. });
     if !runs_transactions && (is_begin || open.names().is_empty()) {
         return Err(unsupported("a transaction").into());
     }
 
-    // A transaction cannot be used while its commit is in flight.
+    // Ctrl-C or `goto` can leave a commit in flight. Its name cannot be used until it ends.
     if let TransactionCommand::Begin { name: Some(name) }
     | TransactionCommand::Switch { name: Some(name) }
     | TransactionCommand::Abort { name: Some(name) }
@@ -153,6 +158,7 @@ fn begin_again_hint(backend: &mut impl Backend, hint: &'static str) -> &'static 
     if backend.runs_transactions() { hint } else { WITHOUT_TRANSACTIONS }
 }
 
+/// Describes a failed step, to follow "because". A step without an error code was interrupted.
 fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
     match code {
         Some(code) => format!("its step `{text}` failed ({code})"),
@@ -244,7 +250,8 @@ fn explain(
 }
 
 impl CommitAttempt {
-    /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
+    /// Returns the error to show for this attempt. If the commit is still in flight or its outcome
+    /// is unknown, also records that in the session's transactions.
     fn on_error(&self, backend: &mut impl CommandBackend, error: &Error) -> CommandError {
         let name = &self.name;
 
@@ -287,11 +294,11 @@ impl CommitAttempt {
         if error.code() == ErrorCode::ConditionFailed {
             // Another repeat would fail the same condition, so the transaction is not kept.
             summary = "was not repeated";
-            hint =
+            hint = String::from(
                 "its earlier commit or another client has changed that key, so read its keys in \
-                    a new transaction, and redo it only if they lack its writes and no other \
-                    client writes them (see `kvsim guide transactions`)"
-                    .to_owned();
+                 a new transaction, and redo it only if they lack its writes and no other \
+                 client writes them (see `kvsim guide transactions`)",
+            );
         } else {
             self.keep_for_repeat(backend);
             summary = "its repeat has failed";
@@ -344,7 +351,7 @@ fn aborted(name: &str, error: &Error, cause: Diagnostic) -> Diagnostic {
         }
         _ => cause.context(format_args!("{name} is aborted")),
     };
-    // The transaction has ended, so the remedy alone would not be enough.
+    // The transaction has ended, so after following the error's own hint the user must begin again.
     let hint = match &diagnostic.hint {
         Some(remedy) if error.code() != ErrorCode::ConditionFailed => {
             format!("{remedy}, then `begin` again")
@@ -354,7 +361,7 @@ fn aborted(name: &str, error: &Error, cause: Diagnostic) -> Diagnostic {
     diagnostic.hint(hint)
 }
 
-/// Returns the name of the current transaction.
+/// Returns the name of the current transaction, if there is one.
 pub(super) fn current(backend: &mut impl Backend) -> Option<String> {
     Some(backend.open_transactions().ok()?.current()?.to_owned())
 }
@@ -568,6 +575,8 @@ impl<B: Backend> InTransaction<'_, B> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
 
+        // Make the draft know the key's value. This read serves a write, so it leaves the cache as
+        // it is.
         self.read(&key, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })?;
         let changed = self.draft()?.changed(&key, change, options.ttl.map(Into::into));
         let write = changed.map_err(|reason| Error::unchanged(&key, reason))?;

@@ -127,8 +127,11 @@ impl KeyValueStore {
         if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
     }
 
-    /// The entry check for methods that access keys or change the ring. Fails in a forked child,
-    /// and inside a transaction or update closure of this store, which then writes nothing.
+    /// The entry check for methods that access keys or change the ring. `call` is the method's
+    /// name, for the error.
+    ///
+    /// Fails in a forked child, and inside a transaction or update closure of this store. The
+    /// enclosing transaction or update then writes nothing either.
     #[inline]
     fn enter(&self, call: &'static str) -> Result<&StoreInner, Error> {
         let inner = self.try_inner()?;
@@ -319,10 +322,12 @@ impl KeyValueStore {
         let key = Key::new(key)?;
         let value = inner.check_value(value)?;
 
+        // A transaction or update that keeps losing to other writers may have reserved the key.
         inner.reservations.wait([key.token()]);
-        // The stripe lock keeps this write from interleaving with an update of the key. Lock before
-        // taking the version, because garbage collection uses the stripes to wait for all writes
-        // with older versions.
+
+        // The key's lock keeps this write from interleaving with an update of the key. Lock before
+        // `entry` takes a version from the clock, because garbage collection uses these locks to
+        // wait for all writes with older versions.
         let _stripe = inner.stripes.lock_shared(key.token());
         Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }

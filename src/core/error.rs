@@ -61,8 +61,9 @@ pub enum Error {
     LeavingNodeUp { label: String },
     /// E136: the node to remove is running, but the leader cannot reach it.
     LeavingNodeUnheard { label: String },
-    /// E136: the node to restart has left the ring, or has been replaced as a voter. In the latter
-    /// case, `leavers` lists the nodes that still have to be removed.
+    /// E136: the node must not run again. Either it has left the ring, and `leavers` is empty, or a
+    /// forced removal has given up on it, and `leavers` lists the nodes that are still to be
+    /// removed.
     NodeGivenUp { label: String, leavers: Vec<String> },
     /// E136: the node to restart is already up.
     NodeUp { label: String },
@@ -86,9 +87,9 @@ pub enum Error {
     /// E203: the request timed out competing with other writes to the key. E202 if it
     /// `may_have_written`: **then it may have taken effect.**
     Contended { may_have_written: bool },
-    /// E201, or E120 if `is_disk_full`: a transaction aborted because it could not reach a majority
-    /// for the key or record named by `of`. Also returned for a request that is blocked by an
-    /// intent.
+    /// E201, or E120 if `is_disk_full`: a transaction aborted because it could not reach a
+    /// majority. `of` is a phrase such as "the key 'a'" or "a transaction record". Also returned if
+    /// a request finds an unfinished transaction's write, and lacks the majority to resolve it.
     NoMajority {
         of: String,
         needed: usize,
@@ -143,8 +144,8 @@ pub enum Error {
     NoLeader(NoLeaderReason),
     /// E204: none of the nodes that are `staying` after a removal can vote.
     NoVoterStays { staying: Vec<String> },
-    /// E204 or E301: a forced removal had to wait for the inner reason. **The cluster may already
-    /// have given up on its nodes.**
+    /// E204 or E301: the inner error has stopped a forced removal partway. **The cluster may
+    /// already have given up on the nodes to remove**, so they must not be started again.
     RemovalBegun(Box<Error>),
     /// E204: only the nodes in `gone` know of the last join, removal or clear. `gone` is empty if
     /// the only node has lost that change from its WAL.
@@ -172,9 +173,9 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     ChangeAborted { label: String },
-    /// E136: nothing was cleared, because this node does not answer.
+    /// E136: a clear (the deletion of all data) did not begin, because the node does not answer.
     ClearNeedsNode { label: String },
-    /// E202: this node stopped responding or lost leadership during a clear. **The clear may still
+    /// E202: the node stopped responding or lost leadership during a clear. **The clear may still
     /// take effect**, and may delete later writes too.
     ClearUnconfirmed { label: String },
     /// E136: a join or removal had no effect, because `leader` lost leadership and its successor
@@ -306,8 +307,8 @@ impl Error {
         }
     }
 
-    /// Returns true if the request was sent but too few replicas replied, whether or not it may
-    /// have had an effect.
+    /// Returns true if the request is indeterminate, has timed out, or has failed on the replicas'
+    /// disks. Unlike [`Error::is_indeterminate`], this includes reads.
     #[doc(hidden)]
     pub fn is_unanswered(&self) -> bool {
         self.code() == ErrorCode::Timeout
@@ -315,8 +316,8 @@ impl Error {
             || self.is_indeterminate()
     }
 
-    /// Returns the error of a forced removal that had to wait after the cluster may have given up
-    /// on its nodes. It must not say that nothing was changed.
+    /// Converts the error of a forced removal that may already have given up on its nodes. The
+    /// errors below would claim that nothing was changed, so they become [`Error::RemovalBegun`].
     #[doc(hidden)]
     pub fn after_giving_up(self) -> Error {
         match self {
@@ -360,7 +361,8 @@ impl Error {
         }
     }
 
-    /// Returns true if nothing was changed, and a user might suspect otherwise.
+    /// Returns true if the message should add that nothing was changed, because a user might
+    /// suspect otherwise.
     fn says_unchanged(&self) -> bool {
         matches!(
             self,

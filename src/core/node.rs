@@ -15,18 +15,31 @@
 //! [`protocol`](crate::protocol) decides which replicas to ask, how many replies are enough and
 //! which version wins.
 //!
+//! # Driving a node
+//! After [`Node::open`], a runtime repeats three steps:
+//!
+//! 1. Feed an input: [`Node::request`] for a client, [`Node::receive`] for a message, or
+//!    [`Node::on_time`] once [`Node::wake_at`] is reached.
+//! 2. If [`Node::begin_commit`] starts a commit of the WAL, complete it with [`Node::commit`], at
+//!    once or later.
+//! 3. Take the outputs with [`Node::swap_outputs`], and carry them out.
+//!
 //! # Durability
 //! No acknowledgement or vote is sent before its WAL records are committed: written to the file,
-//! and fsynced if the sync policy requires it. Votes are always fsynced. The runtime polls
-//! [`Node::begin_commit`] and completes each commit with [`Node::commit`]. Everything staged in
-//! between shares the next commit.
+//! and fsynced if the sync policy requires it. Votes are always fsynced. The replica only *stages*
+//! a write: it applies the write and buffers its record. All writes that are staged while one
+//! commit runs share the next commit.
 //!
 //! # Restart
-//! [`Node::open`] rebuilds the data, the topology and the node's vote from the WAL. Hints, cached
-//! values and requests in flight are lost. If acknowledged writes may be missing too, the replica
-//! refuses reads until the leader has restored it from other replicas. Each start begins a new
-//! *run*, and replies addressed to an earlier run are dropped. Peers act as *witnesses*: they
-//! remember how far the WAL was fsynced, and *distrust* a node that restarts with less.
+//! [`Node::open`] rebuilds the data, the [topology](crate::ring::topology) and the node's vote from
+//! the WAL. Hints, cached values and requests in flight are lost. If acknowledged writes may be
+//! missing too, the replica refuses reads until the leader has *restored* it from other replicas.
+//! Each start begins a new *run*, and replies addressed to an earlier run are dropped.
+//!
+//! A WAL can also be *rolled back*, for example to a backup, which the node itself cannot see. So
+//! its messages carry a *claim* of how far the WAL is fsynced. Peers act as
+//! [witnesses](crate::protocol::witness): they remember the claims, and *distrust* a node that
+//! restarts with less.
 //!
 //! # Caveats
 //! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an
@@ -117,7 +130,8 @@ pub enum NodeOutput {
     Send(Box<Envelope>),
     /// Respond to a client. Each request gets exactly one response, no later than its deadline.
     Answer(Box<ClientAnswer>),
-    /// Respond to a transaction, or to a request that stayed blocked by an intent.
+    /// Respond to a transaction, or to a request that stayed blocked by another transaction's
+    /// [intent](crate::protocol::transaction).
     Conclusion(OperationId, Box<Conclusion>),
     /// Pass this event to traces, metrics and checkers.
     Event(NodeEvent),
@@ -132,7 +146,8 @@ pub enum NodeEvent {
     /// proposes this entry. During a ring change, `replicas` covers both rings. Emitted only after
     /// [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
-    /// A request is blocked by a transaction's intent or an update's ballot.
+    /// A request is blocked by a transaction's intent, or by the ballot of an atomic
+    /// [update](crate::protocol::operation) of its key.
     Blocked(OperationId),
     /// A transaction or cleanup enters a phase that takes `round_trips`. Emitted only after
     /// [`Node::observe`].
@@ -143,8 +158,9 @@ pub enum NodeEvent {
     Adopted,
     /// An operation continues in this newer epoch.
     Replanned(Epoch),
-    /// `operation` stored a hint for `target` or, if `operation` is `None`, an earlier hint was
-    /// removed. `end` is `None` if the hint is kept. Emitted only after [`Node::observe`].
+    /// A hint for `target` was created or has ended. `operation` is the write that has just created
+    /// the hint, or `None` for an earlier hint. `end` says how the hint has ended, or is `None` if
+    /// it is kept. Emitted only after [`Node::observe`].
     Hint { target: NodeId, key: Key, operation: Option<OperationId>, end: Option<HintOutcome> },
     /// The peer `witness` has detected that this node's WAL lost synced records. The node waits to
     /// be restored.
@@ -183,7 +199,8 @@ pub struct NodeConfig {
     pub witness: Witness,
     /// The machine's boot id: see [`Replica::begin_boot`].
     pub boot: u128,
-    /// Set if the node has never run before. Otherwise see [`HybridClock::restart`].
+    /// Set if the node has never run before. Otherwise its clock must avoid the versions of earlier
+    /// runs: see [`HybridClock::restart`].
     pub is_first: bool,
     /// Must be seeded differently on each start, because its first number becomes the [`RunId`].
     pub rng: Rng,
@@ -240,9 +257,10 @@ impl Node {
             newest_term: config.newest_term,
         };
         let loss_recorded = startup.check_for_loss(now, &replica, &witness, &mut recovered);
+        // The node's own saved position was needed only for that check.
         witness.retain(|node| node != id);
-        // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the
-        // missing records.
+        // If the disk is too full to record the findings, start anyway. A full WAL accepts no more
+        // writes, so no vote or acknowledgement can depend on the records that were not written.
         if !matches!(loss_recorded, Err(StorageError::DiskFull { .. })) {
             loss_recorded?;
         }
@@ -252,10 +270,11 @@ impl Node {
         let run = RunId(rng.next_u64());
         let mut clock = recover_clock(now, id, &topology, &recovered);
         if !config.is_first {
+            // The run id is random, so its low bits serve as the salt.
             clock.restart(run.0 as u16);
         }
 
-        // Rejoin gossip and elections with the saved incarnation and vote.
+        // Rejoin gossip and elections with the saved incarnation and vote (the WAL's `ballot`).
         let ballot = HardState::from_wal(recovered.ballot.as_deref());
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
@@ -271,10 +290,10 @@ impl Node {
             late_answers: 0,
         };
 
-        // Pick up what the WAL left behind: its synced position, unfinished transactions, and TTLs
-        // that were set before the wall clock went back.
         node.update_claim();
+        // Clean up the transactions that the WAL shows as unfinished.
         node.coordinator.schedule_sweep(now, &node.local);
+        // If the wall clock is far behind a recovered value, that value's TTL would last too long.
         if recovered.newest.is_some_and(|newest| is_from_future(newest, now.wall)) {
             node.local.clock_watch.watch_recovered_values(now, node.local.replica.store());
         }
@@ -294,12 +313,13 @@ impl Node {
             return;
         }
 
-        // Accept `RolledBack` even from a distrusted node, or two rolled-back nodes would exchange
-        // it forever.
+        // Answer a distrusted sender with `RolledBack`, unless its message is a `RolledBack` too.
+        // Otherwise two nodes that distrust each other would exchange that message forever.
         let is_distrusted = self.control.distrusts(self.id(), &envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
             return self.report_rollback(&envelope);
         }
+        // A node is shunned once it was removed from the ring and its grace period is over.
         if self.control.shuns(now, self.id(), envelope.from) {
             return self.turn_away(now, *envelope);
         }
@@ -311,7 +331,8 @@ impl Node {
         }
 
         // The clock observes every incoming version, so that a write is newer than anything read
-        // before it.
+        // before it. `future` is the latest timestamp that the sender has seen far ahead of its own
+        // wall clock.
         self.local.watch_clock(now);
         if let Some(time) = future {
             self.local.clock.observe_time(now.wall, time);
@@ -334,14 +355,15 @@ impl Node {
 
     /// Passes a request to the replica. Replies immediately, unless the reply depends on a commit.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
-        // This request assumes that earlier pages of a stream arrived, but a restart may have lost
-        // them.
+        // A ring change names the run of this node that has received its data so far. If the node
+        // has restarted since, it may have lost that data, and must not accept the rest.
         if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.local.run()) {
             return self.local.reply(from, id, Err(Refusal::Restarted));
         }
 
         let mut staged = self.local.replica.stage(now.wall, request);
-        // A replica has no clock, so the node fills in the newest version.
+        // A `Fence` makes the replica adopt a topology. Its reply reports the newest version that
+        // the clock knows, which the node fills in because a replica has no clock.
         if let Ok(Staged { reply: Reply::Fenced { newest, .. }, .. }) = &mut staged {
             *newest = self.local.clock.newest();
         }
@@ -358,7 +380,7 @@ impl Node {
         }
 
         if matches!(request, Request::Fence { .. }) {
-            // The replica learns the new topology even if its WAL has failed.
+            // This ignores `is_staged`: the replica learns the topology even if its WAL has failed.
             self.control.on_adopted(now, &mut self.local, &mut self.handoff);
         } else if is_staged {
             self.on_staged(now, id, request);
@@ -368,6 +390,7 @@ impl Node {
     /// Updates the agent and the TTL deadlines after the replica has applied a request.
     fn on_staged(&mut self, now: &Now, id: RequestId, request: &Request) {
         match (request, id) {
+            // The leader has restored this node, which regains its vote if it had lost it.
             (Request::Restored { .. }, RequestId::Change { change, .. }) => {
                 self.with_agent(now, |agent, now, random, out| {
                     agent.on_restored(now, change.term, random, out)
@@ -632,6 +655,7 @@ impl Node {
         self.control.with_agent(now, &mut self.local, &mut self.handoff, call);
     }
 
+    /// Refreshes the synced position of the WAL that outgoing messages claim.
     fn update_claim(&mut self) {
         self.local.update_claim(self.control.agent().adopted());
     }
@@ -644,7 +668,7 @@ impl Node {
         self.local.is_observed = true;
     }
 
-    /// Sets the sizes of pages, windows and compaction steps.
+    /// Sets how much work is done at once in transfers, hints, transactions and compaction.
     pub fn set_limits(&mut self, limits: Limits) {
         self.local.replica.set_limits(limits);
         self.control.set_limits(limits);
@@ -679,8 +703,9 @@ impl Node {
         self.local.takes_rare_branches = on;
     }
 
-    /// Declares that all nodes read the same clock. A version that is even slightly in the future
-    /// must then predate a backward clock step, and must not hide a new write.
+    /// Declares that all nodes read the same clock. Skew then cannot explain a version that is even
+    /// slightly in the future: the clock was set back since, and that version must not hide a new
+    /// write.
     pub fn share_clock(&mut self) {
         self.local.clock_watch.is_shared = true;
     }
@@ -723,7 +748,7 @@ impl Node {
         self.local.commits.maintenance_at()
     }
 
-    /// Returns the running tasks, the oldest first.
+    /// Returns the coordinator's running tasks, the oldest first.
     pub fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.coordinator.tasks()
     }
@@ -805,20 +830,21 @@ impl Startup<'_> {
     ) -> Result<(), StorageError> {
         // Each check runs even if an earlier one fails, because the node must know what it may have
         // lost even when the disk cannot record it.
-        let mark_checked = replica.check_mark(witness, recovered);
+        let rollback_checked = replica.check_mark(witness, recovered);
         let boot_checked = replica.begin_boot(self.boot, self.acks_unsynced);
-        // Only a restore returns the vote, and the node may have crashed after the restore but
-        // before regaining it.
+        // A node regains a lost vote when a restore ends. If it crashed after the restore but
+        // before it had logged the regained vote, it needs another restore.
         let vote_checked =
             if replica.store().is_ballot_lost() { replica.mark_recovering() } else { Ok(()) };
-        mark_checked?;
+        rollback_checked?;
         boot_checked?;
         vote_checked?;
 
         if self.is_alone {
             alone::reclaim_ring(replica, self.name)?;
         }
-        // The wall clock in microseconds exceeds any term.
+        // Replacing a lost vote takes a term at least as high as any in which the node has voted. A
+        // lone node uses the wall clock in microseconds, which exceeds any term.
         let newest_term = if self.is_alone { Some(now.wall.0) } else { self.newest_term };
         if let Some(term) = newest_term {
             replica.replace_lost_vote(recovered, term)?;
@@ -827,8 +853,8 @@ impl Startup<'_> {
     }
 }
 
-/// Returns a clock that is past the last clear and every recovered version, which would otherwise
-/// hide new writes.
+/// Returns a clock that is past every recovered version, and past the version at which all data was
+/// last cleared. A new write with a lower version would be hidden.
 fn recover_clock(
     now: &Now,
     id: NodeId,

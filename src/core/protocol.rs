@@ -16,7 +16,7 @@
 //! | which nodes are up | [`membership`], [`detector`] |
 //! | which node leads, and which topology is committed | [`election`] |
 //! | how data moves when nodes join or leave | [`ring_change`] |
-//! | how one node combines the last three | [`agent`] |
+//! | how a node combines membership, election and ring changes | [`agent`] |
 //! | how a node learns that its WAL is from a backup | [`witness`] |
 //! | the messages themselves | [`message`], [`envelope`] |
 //!
@@ -27,9 +27,10 @@
 //!   refuse all requests from older epochs. The epoch acts as a fencing token.
 //! - **[Floor](crate::types::RangeFloor)**: a range's garbage-collection watermark. If a replica
 //!   lacks a key, every version of it at or below the floor counts as deleted, so tombstones up to
-//!   the floor can be purged. A **promise** to refuse writes up to that version comes first.
-//! - **[Lineage](crate::types::Lineage)**: the ids of a key's most recent writes, which tell a
-//!   retried update whether it has already taken effect.
+//!   the floor can be purged. Before the floor rises to a version, the replicas **promise** to
+//!   refuse writes up to that version.
+//! - **[Lineage](crate::types::Lineage)**: the ids of a key's most recent writes. They tell a
+//!   retried *update* (an atomic read-modify-write) whether it has already taken effect.
 //! - **Run**: the lifetime of a node's process, from one start to the next crash or shutdown.
 //! - **[Witness](witness)**: a node that remembers how far a peer's WAL was synced, and can thus
 //!   detect a rollback.

@@ -4,7 +4,7 @@
 //! Each node hashes its name to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A
 //! key's replicas are the first distinct nodes at or after the key's xxh3 hash ([`Ring::owners`];
 //! Karger et al. 1997; DeCandia et al., "Dynamo", 2007). Tokens depend only on names and weights,
-//! never on the join order (RING-1).
+//! never on the join order (invariant RING-1).
 //!
 //! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of
 //! the data, if it is one of n equal nodes. [`Ring::diff`] computes exactly those ranges. With one
@@ -15,10 +15,11 @@
 //! D joins  ---A-----D-----B-------C---     (A, D] moves from B to D; nothing else moves
 //! ```
 //!
-//! [Zones](Zone) take turns, so that a key survives the loss of one. List the distinct nodes
-//! clockwise from the key: a node's *rank* is the number of earlier nodes from its own zone. The
-//! replicas are the nodes of the lowest ranks, and the earlier ones among equals. With one zone
-//! those are simply the first nodes. A joining node still displaces at most one replica of a key.
+//! A key's replicas are spread over the [zones](Zone), so that the key survives the loss of a zone.
+//! List the distinct nodes clockwise from the key: a node's *rank* is the number of earlier nodes
+//! from its own zone. The replicas are the nodes of the lowest ranks, and the earlier ones among
+//! equals. With one zone those are simply the first nodes. A joining node still displaces at most
+//! one replica of a key.
 //!
 //! ```text
 //! zone of each node, clockwise   a  a  b  a  c  b
@@ -161,7 +162,8 @@ impl Ring {
         Ring { nodes, ..Ring::place(claims.collect(), replicas) }
     }
 
-    /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
+    /// Builds a ring from `claims`: each token, in any order, with the member that hashes to it.
+    /// Leaves `nodes` empty.
     fn place(mut claims: Vec<(Token, &Member)>, replicas: u8) -> Ring {
         // A token that several members claim goes to the smallest name, regardless of who joined
         // first.
@@ -411,7 +413,8 @@ pub struct Member {
     pub name: Arc<str>,
     /// The number of its tokens: `--vnodes` times its weight.
     pub vnodes: u16,
-    /// Its zone, which never changes. A [topology](topology::Topology::encode) encodes it apart.
+    /// Its zone, which never changes. Serde skips it, because a
+    /// [topology](topology::Topology::encode) encodes the zones separately.
     #[serde(skip)]
     pub zone: Zone,
 }
@@ -520,6 +523,8 @@ pub fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
 /// Returns the tokens of one member. Each is the hash of its name, a zero byte and the vnode's
 /// number as two little-endian bytes. A higher weight adds tokens and moves none. Changing this
 /// moves every key of every cluster.
+///
+/// `owns_name` is false if a member with a lower id has the same name.
 fn member_tokens(member: &Member, owns_name: bool) -> impl Iterator<Item = Token> {
     // All tokens share one buffer, in which only the vnode's number changes.
     let mut bytes = [member.name.as_bytes(), &[0; 3]].concat();
@@ -538,12 +543,14 @@ fn member_tokens(member: &Member, owns_name: bool) -> impl Iterator<Item = Token
 
 /// Returns the replicas of each token.
 fn replicas_by_token(claims: &[(Token, &Member)], replica_count: usize) -> Box<[Replicas]> {
-    // The first token follows the last one, so a first lap is needed to find its replicas.
+    // A token's replicas derive from those of the next token, and the last token is followed by the
+    // first. So a first lap backwards only finds the replicas of the first token.
     let mut chosen = Vec::new();
     for (_, member) in claims.iter().rev() {
         put_first(&mut chosen, member, replica_count);
     }
 
+    // The second lap continues from there, and records the replicas of every token.
     let mut owners = vec![Replicas::NONE; claims.len()].into_boxed_slice();
     for (replicas, (_, member)) in owners.iter_mut().zip(claims).rev() {
         put_first(&mut chosen, member, replica_count);

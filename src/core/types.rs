@@ -115,8 +115,8 @@ pub struct RangeDigest {
     pub tombstones: u64,
     /// The wrapping sum of a hash of each key and its version.
     pub sum: u64,
-    /// The floor's time, summed over all tokens. A replica that missed a floor update has a smaller
-    /// sum.
+    /// The sum, over all tokens, of the time of each token's floor. A replica that missed a raise
+    /// of the floor has a smaller sum.
     pub floors: u128,
 }
 
@@ -303,8 +303,8 @@ pub struct Entry {
     /// The time at which the value expires, by the coordinator's clock. From then on the entry
     /// counts as a tombstone.
     pub expires: Option<Time>,
-    /// The versions of the key's last few writes, and any pending intent. Only updates set this,
-    /// not plain puts.
+    /// The [ids](Entry::id) of the key's last few writes, and any [intent](Entry::intent). Only
+    /// *updates* (atomic read-modify-writes) set this, not plain puts.
     pub lineage: Option<Lineage>,
 }
 
@@ -315,8 +315,11 @@ impl Entry {
         Entry { value, version, expires, lineage: None }
     }
 
-    /// Returns the version that clients see: that of the last write. An update that changes nothing
-    /// does not raise it.
+    /// Returns the *id* of the last write: the version at which that write was first sent. Clients
+    /// see the id as the key's version.
+    ///
+    /// An update that changes nothing stores the entry again with a higher `version`, but the id
+    /// stays.
     #[inline]
     pub fn id(&self) -> Version {
         if let Some(lineage) = &self.lineage
@@ -347,8 +350,11 @@ impl Entry {
         self.value.as_deref().unwrap_or_default().len() + intent_value.unwrap_or_default().len()
     }
 
-    /// Applies a clear up to `cleared_before` to an entry that an update rewrote at a higher
-    /// version. Returns `None` if the entry is unaffected.
+    /// Returns the tombstone that replaces an update's entry after a clear, or `None` if the entry
+    /// is unaffected.
+    ///
+    /// A clear (`clear --data`) deletes all versions up to `cleared_before`. But an update may have
+    /// stored an older value again at a version above that, which would bring the value back.
     pub(crate) fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
         let lineage = self.lineage.as_ref()?;
         if self.id() > cleared_before {
@@ -516,7 +522,7 @@ named_enum! {
 
 impl Level {
     /// Returns the number of replies required from `replicas` nodes. It may exceed `replicas`,
-    /// which causes E201.
+    /// which makes the request fail as unavailable (E201).
     pub fn need(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,

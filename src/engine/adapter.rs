@@ -5,11 +5,11 @@
 //! faulty.
 //!
 //! An advertised address such as `localhost` may reach a different server from this machine. An
-//! adapter therefore sends keys only to an [`Endpoint`] that was named explicitly, or whose server
-//! is verified as a cluster member.
+//! adapter therefore sends keys only to an [`Endpoint`] that is [*named*](Endpoint::is_named), or
+//! whose server is verified as a cluster member.
 //!
-//! Guests see these errors too, so the hints must not suggest `heal` or `restart`, which guests
-//! cannot use.
+//! A *guest*, a session on a store that kvsim has not started, sees these errors too. So the hints
+//! must not suggest `heal` or `restart`, which a guest cannot use.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -31,7 +31,15 @@ use kvsim_sim::api::{
 
 use crate::engine::live::LiveClient;
 
-/// One kind of store.
+/// One kind of store. A cluster on this machine calls the administrative methods in this order:
+///
+/// ```text
+/// start:       size, prepare (each node), form
+/// addnode:     before_join, prepare, [prepare and replicate (each replica)], after_join
+/// removenode:  [replicas_of], remove
+/// ```
+///
+/// The steps in brackets matter only if the store [has shards](Engine::has_shards).
 pub trait Engine: Sync {
     /// Returns the consistency levels that the store's own clients use by default.
     fn default_levels(&self) -> Levels;
@@ -58,8 +66,8 @@ pub trait Engine: Sync {
     /// Returns installation instructions for the store.
     fn how_to_install(&self) -> &'static str;
 
-    /// Returns byte strings by which a proxy recognises the connections that `node` opens to other
-    /// nodes.
+    /// Returns strings that `node` sends on the connections that it opens to other nodes. A
+    /// [proxy](super::proxy) looks for them to tell which node has connected.
     fn marks(&self, node: &Site) -> Vec<String>;
 
     /// Forms a cluster from the initial nodes, which are already running.
@@ -120,9 +128,9 @@ pub trait Client: Send {
 
     /// Sends writes or gets of distinct keys at once. All must have the same level and `via`.
     ///
-    /// Returns one result per request. `None` means that it had no effect and needs its own
-    /// [`Client::call`]. If an `only_if_absent` put would find a value, all results are `None`,
-    /// because `load` must stop there.
+    /// Returns one result per request. `None` means that the request had no effect, and needs its
+    /// own [`Client::call`]. If an `only_if_absent` put would find a value, all results are `None`,
+    /// because `load` must stop at that key.
     fn call_batch(&mut self, requests: &[Request]) -> BatchResults;
 
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters,
@@ -525,11 +533,14 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
     }
 }
 
-/// The index of the node that a client uses, in a store where any node can serve any request.
+/// The node that a client uses, in a store where any node can serve any request.
 ///
 /// A client stays with one node until a request fails there, and chooses only among the named
 /// nodes, as etcdctl does.
-pub struct PreferredNode(pub usize);
+pub struct PreferredNode {
+    /// The node's index in [`Access::endpoints`], modulo their number.
+    pub index: usize,
+}
 
 impl PreferredNode {
     /// Sends a request to `via` or the preferred node. Without `via`, tries the next node if
@@ -545,9 +556,9 @@ impl PreferredNode {
         }
 
         let mut last_error = Error::NoNodes;
-        for node in access.endpoints_from(self.0) {
+        for node in access.endpoints_from(self.index) {
             if !node.is_named {
-                self.0 += 1;
+                self.index += 1;
                 continue;
             }
             let error = match send(&node) {
@@ -556,7 +567,7 @@ impl PreferredNode {
             };
 
             // The next request avoids this node. This request moves on only if it was not sent.
-            self.0 += 1;
+            self.index += 1;
             if error.code() != ErrorCode::NoAnswer {
                 return Err(error);
             }
@@ -580,7 +591,8 @@ pub fn no_transactions() -> Error {
     )
 }
 
-/// Returns the group in which `leader` leads the other `members`, or none without a leader.
+/// Returns [`NodeView::groups`] for a store with one leader: a single group of all `members`, or no
+/// group without a leader.
 pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<String>> {
     let Some(leader) = leader else { return Vec::new() };
     let mut names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
@@ -608,7 +620,7 @@ mod tests {
         let advertised = Endpoint { is_named: false, ..Endpoint::named("x", "x") };
         *locked(&access.endpoints) =
             vec![Endpoint::named("a", "a"), advertised, Endpoint::named("b", "b")];
-        let mut preferred = PreferredNode(0);
+        let mut preferred = PreferredNode { index: 0 };
         let mut asked = String::new();
         for _ in 0..2 {
             let _ = preferred.send(&access, None, |node| {

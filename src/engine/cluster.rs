@@ -1,8 +1,17 @@
 //! [`EngineCluster`]: a real cluster as a backend.
 //!
-//! It has one [`Client`] for the prompt, and a [`LocalCluster`] if kvsim started the nodes.
-//! It learns the state of the store by asking every node for its [`NodeView`]. The cluster has
-//! *settled* when all running nodes are ready and agree on the leader or the primaries.
+//! The *engine* is the store that the nodes run: etcd, Valkey, Redis or kvsim itself. kvsim's *own
+//! nodes* support more operations than the others. There are three kinds of cluster:
+//!
+//! - A *local* cluster: kvsim has started the nodes ([`LocalCluster`]), and may break them.
+//! - An external cluster of kvsim nodes, on which the session is an *operator*.
+//! - An external cluster of another engine, on which kvsim is a *guest*. A guest generates keys
+//!   only under a prefix, stays within a space quota, and removes those keys at the end.
+//!
+//! One [`Client`] serves the prompt, and background clients get their own. kvsim learns the state
+//! of the store by asking every node for its [`NodeView`]. The *heads* are the leader, or the
+//! primaries of a sharded store. The cluster has *settled* when all running nodes are ready and
+//! agree on the heads.
 
 mod backend;
 mod batch;
@@ -58,15 +67,15 @@ pub struct EngineSettings {
     pub room: Option<u64>,
 }
 
-/// The behaviour of puts on an external cluster.
+/// The behaviour of puts on a cluster on which kvsim is a guest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutMode {
     /// Keys are written as typed.
     Plain,
-    /// The keys get the [session's prefix](EngineCluster::prefix).
+    /// For `fill`: the keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
-    /// Overwriting a different value is an error, unless an earlier put in this mode `created` the
-    /// key.
+    /// For `load`: overwriting a different value is an error, unless the same command has `created`
+    /// the key.
     KeepExisting { created: BTreeSet<Key> },
 }
 
@@ -80,6 +89,7 @@ pub struct EngineCluster {
     pub put_mode: PutMode,
     /// The prefix of generated keys. Empty if kvsim started the cluster.
     pub prefix: String,
+    /// True if keys may have been written under the prefix, so that `close` has to remove them.
     is_prefix_used: bool,
     /// The URL of the cluster, if kvsim is a guest there.
     url: Option<EngineUrl>,
@@ -89,18 +99,19 @@ pub struct EngineCluster {
     key_cleaner: Option<KeyCleaner>,
     /// The space quota on an external cluster.
     room: Option<Room>,
-    /// The permit of the running `fill` or `load`. Its requests are charged to it.
+    /// Charges the requests of the running `fill` or `load` to the quota.
     pub permit: Option<Permit>,
     engine: &'static dyn Engine,
     access: Arc<Access>,
     client: Box<dyn Client>,
     levels: Levels,
     history: Arc<SharedHistory>,
+    /// Paces the waits for the nodes, and holds the Ctrl-C flag.
     retry: Retry,
-    /// Other stores reject `begin`. The spoiled transaction is still tracked, so that its steps do
-    /// not run on their own.
+    /// The prompt's transactions. They are tracked even if the engine rejects `begin`, so that the
+    /// steps that follow fail too, and do not run as separate requests.
     transactions: OpenTransactions,
-    /// Dropped before `local`, so that the clients end while their nodes still answer.
+    /// The background clients. Dropped before `local`, so that they end while the nodes answer.
     clients: Option<BackgroundClients>,
     local: Option<LocalCluster>,
 }
@@ -229,6 +240,7 @@ impl EngineCluster {
 
     /// Refuses consistency levels that the engine does not have.
     fn check_request_levels(&self, read: Option<Level>, write: Option<Level>) -> Result<(), Error> {
+        // The engine checks whole requests, so make up a read and a write. Neither is sent.
         let key = &Key::new("any")?;
         for (action, level) in [(&KeyAction::Get, read), (&KeyAction::Delete, write)] {
             if let Some(level) = level {
@@ -240,6 +252,7 @@ impl EngineCluster {
 
     /// Refuses a command that would harm a cluster on which kvsim is a guest.
     pub(crate) fn check_not_guest(&mut self) -> Result<(), Error> {
+        // A guest has no local cluster, so `local` returns the error.
         if self.is_guest() { self.local().map(drop) } else { Ok(()) }
     }
 
@@ -270,7 +283,7 @@ impl EngineCluster {
         }
     }
 
-    /// Queries the nodes in parallel, skipping those known to be down or paused.
+    /// Queries the nodes in parallel. Returns a report on each node, and its view if it answered.
     fn views(&mut self) -> Vec<(ServerReport, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
         let states: Vec<NodeState> = match &mut self.local {
@@ -299,6 +312,8 @@ impl EngineCluster {
         if matches!(state, NodeState::Up | NodeState::CutOff) {
             match client.view(node) {
                 Ok(response) => view = Some(response),
+                // The cluster has advertised this address, but the server there has not proven to
+                // be that node.
                 Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
                     state = NodeState::Unproven;
                 }
@@ -316,7 +331,7 @@ impl EngineCluster {
         (report, view)
     }
 
-    /// Returns one node's view, preferring a node that is ready and not cut off.
+    /// Returns one node's view, preferring a node that is not cut off, and then one that is ready.
     fn best_view(&mut self) -> Result<NodeView, Error> {
         let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state, view?)));
         match views.min_by_key(|(state, view)| (*state != NodeState::Up, !view.is_ready)) {
@@ -344,7 +359,7 @@ impl EngineCluster {
         self.settle(&mut |_, _| ()).map(drop)
     }
 
-    /// Implements [`Servers::wait_for_failover`](kvsim_sim::api::Servers::wait_for_failover).
+    /// Waits until the cluster has settled. Calls `progress` with the elapsed time and the timeout.
     fn settle(
         &mut self,
         progress: &mut dyn FnMut(Duration, Duration),
@@ -388,7 +403,7 @@ impl EngineCluster {
             }
         }
 
-        // The leader or the primaries that the first node names must be running.
+        // The heads that the first node names must be running. Each group lists its head first.
         let Some((_, first)) = up.first() else {
             return Err(unsettled("no node reaches a majority".to_owned()));
         };
@@ -400,7 +415,9 @@ impl EngineCluster {
 
         // Every running node must agree with the first one.
         for (name, view) in &up {
+            // Only on a local cluster does kvsim know for certain how many nodes there are.
             let knows_all = self.local.is_none() || view.members.len() == views.len();
+            // A replica that is in no replication group.
             let is_stray_replica =
                 view.role == Some(Role::Replica) && !view.groups.concat().contains(name);
             if !view.is_ready || view.groups != first.groups || !knows_all || is_stray_replica {
@@ -448,7 +465,8 @@ impl EngineCluster {
         Ok(false)
     }
 
-    /// Adds a node, and waits until it has its keys.
+    /// Adds a node, and waits until it has its keys. In a sharded store the node is a primary, and
+    /// gets new replicas too, its *followers*.
     fn add_node(&mut self, name: &str) -> Result<AdminResult, Error> {
         let members = self.local()?.sites();
         let followers = self.follower_names(name)?;
@@ -459,6 +477,8 @@ impl EngineCluster {
             }
         }
         check_size(members.len() + 1 + followers.len())?;
+
+        // Remember where the keys are, to report which have moved.
         let before = self.prepare_change(&members)?;
         let baseline = self.own_nodes().and_then(|client| client.baseline());
         self.note_faults(true);
@@ -477,7 +497,7 @@ impl EngineCluster {
         if self.kind == EngineKind::Kvsim {
             return self.report_own_join(name, baseline, clock.elapsed());
         }
-        self.movement(name, &members, &before, followers, clock.elapsed())
+        self.report_movement(name, &members, &before, followers, clock.elapsed())
     }
 
     /// Starts a node and its `followers`, and waits until the node has its share of the keys.
@@ -522,12 +542,13 @@ impl EngineCluster {
             return Err(error(ErrorCode::LastNode, format!("{name} is the last node"), hint));
         }
 
-        // kvsim's nodes can remove several dead nodes at once, and may have no leader until they
-        // do.
+        // If another kvsim node is down too, the error offers to remove all dead nodes at once,
+        // because the survivors may have no leader until then.
         let down = local.down_nodes();
+        let has_survivor = down.len() < members.len();
         if kind == EngineKind::Kvsim
             && is_down
-            && down.len() < members.len()
+            && has_survivor
             && let Some(other) = down.iter().find(|other| *other != name)
         {
             return Err(Error::ReceiverDown { label: other.clone(), leavers: down });
@@ -551,11 +572,12 @@ impl EngineCluster {
         self.update_endpoints();
         self.remove_followers(&followers, &others)?;
 
-        // Only a removal may shrink the quorum. The next view recounts the replicas.
+        // Consistency levels use the highest replica count seen, so that a quorum does not shrink
+        // when a replica dies. After a removal it may shrink, so let the clients count again.
         self.access.replicas.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
         let followers = followers.into_iter().map(|site| site.name).collect();
-        self.movement(name, &members, &before, followers, clock.elapsed())
+        self.report_movement(name, &members, &before, followers, clock.elapsed())
     }
 
     /// Checks that no `needed` node is down and no fault but latency is active. Returns the current
@@ -575,9 +597,9 @@ impl EngineCluster {
         Ok(self.best_view()?.placement)
     }
 
-    /// Compares the keys that another store has moved with those that kvsim's ring would have
-    /// moved.
-    fn movement(
+    /// Reports how many keys another engine has moved when the node `name` joined or left, and how
+    /// many kvsim's ring would have moved. `before` gives the replicas of a key before the change.
+    fn report_movement(
         &mut self,
         name: &str,
         members_before: &[Site],
@@ -634,8 +656,6 @@ impl EngineCluster {
         max_requests: u64,
     ) -> Result<ClientsPlan, Error> {
         Workload::check(options, self.max_value())?;
-        // Each client may have a connection to each node, and each connection through a proxy takes
-        // three descriptors.
         if let Load::Clients(given) = options.load
             && given > MAX_CLIENTS
         {
@@ -710,7 +730,7 @@ impl EngineCluster {
     ) -> Result<Vec<ClientsReport>, Error> {
         let mut reports = Vec::new();
         let outcome = self.run_workloads(workloads, max_requests, &mut reports);
-        // Without a report, no workload has run, so there are no keys to delete.
+        // Skip the cleanup if not even the first workload has started.
         if reports.is_empty() {
             outcome?;
             return Ok(reports);
@@ -781,7 +801,7 @@ impl EngineCluster {
     ///
     /// Calls `progress` with the number of keys so far and the total.
     pub(crate) fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
-        // On kvsim's nodes, a write at level one may be on a single replica.
+        // On kvsim's nodes, a write at level one may be on a single replica, so read them all.
         let level = if self.kind == EngineKind::Kvsim {
             Level::All
         } else {
@@ -890,8 +910,11 @@ fn unfinished(failure: &Error, hint: String) -> Error {
     Error::External(failure.diagnostic().hint(hint).context("the change is incomplete"))
 }
 
-/// The maximum number of local nodes. Each pair holds several proxied connections.
+/// The maximum number of local nodes. Each pair of nodes holds several connections, which pass
+/// through kvsim's proxies.
 const MAX_NODES: usize = 24;
+/// The maximum number of background clients. Each may have a connection to each node, and a
+/// connection through a proxy takes three descriptors.
 const MAX_CLIENTS: usize = 100;
 /// How long `restart` waits for a response.
 const MAX_RESTART: Duration = Duration::from_secs(5);

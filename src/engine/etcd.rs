@@ -5,8 +5,9 @@
 //!
 //! A TTL is a lease, with a resolution of one second. Only the keys of one batch share leases.
 //!
-//! Keys are sent to the members in the URL. Other members are used only with `--via`, after
-//! verifying their identity.
+//! Requests go to *named* members: those that the user's URL lists, or that kvsim has started. The
+//! address that another member advertises may reach a different server from this machine. Such a
+//! member is used only with `--via`, after its identity is verified.
 
 mod batch;
 mod call;
@@ -53,7 +54,8 @@ impl Engine for Etcd {
     }
 
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
-        Box::new(EtcdClient { gateway: Gateway::new(access), preferred: PreferredNode(number) })
+        let preferred = PreferredNode { index: number };
+        Box::new(EtcdClient { gateway: Gateway::new(access), preferred })
     }
 
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
@@ -99,7 +101,8 @@ impl Engine for Etcd {
         "install it with `sudo apt install etcd-server` or `brew install etcd`"
     }
 
-    /// Health probes lack this header and so cross partitions. Raft does not use them.
+    /// A member sends this header to its peers, so a proxy can tell whose connection to cut. Health
+    /// probes lack the header and so cross partitions, but Raft does not use them.
     fn marks(&self, node: &Site) -> Vec<String> {
         vec![format!("X-Peerurls: {}\r\n", peer_url(node))]
     }
@@ -132,11 +135,11 @@ impl Engine for Etcd {
     }
 }
 
-/// Sends the call that `next` derives from `node`'s member entry, until it succeeds or none is
-/// needed.
+/// Changes the membership of `node`, through the first of the `others`. `next` gets the node's
+/// entry in the member list, if any, and returns the call to send, or `None` if the change is made.
 ///
-/// etcd rejects a change until its members have been connected for five seconds, or while a learner
-/// lags.
+/// Retries, because etcd rejects a change until its members have been connected for five seconds,
+/// or while a learner lags.
 fn change_member(
     node: &Site,
     others: &[Site],
@@ -188,7 +191,8 @@ impl EtcdClient {
         result
     }
 
-    /// Sends a `call` for a request. Returns the reply, and an answer that only names the nodes.
+    /// Sends a `call` for a request. Returns etcd's reply, and an [`Answer`] for the caller to
+    /// complete: it has only the replicas, the quorum size and the member that replied.
     fn send<T: Body>(
         &mut self,
         request: &Request,
@@ -205,7 +209,8 @@ impl EtcdClient {
         Ok((reply, Answer { needed, acks: vec![name], replicas, ..Answer::default() }))
     }
 
-    /// Checks that an unnamed `via` node sees a lease which a named member has just granted.
+    /// Verifies that a `via` node which is not named belongs to this cluster. A named member grants
+    /// a lease, and the node must see it.
     ///
     /// Ids are not enough: etcd derives them from the peer URLs, so identically configured clusters
     /// share them.
@@ -255,6 +260,7 @@ impl EtcdClient {
         let (reply, answer) = self.send(request, &call)?;
         let result: KeyResult = reply.body;
         let (value, version) = result.found().unzip();
+        // Only a put-if-absent and a delete learn whether the key existed.
         let existed = if request.only_if_absent { !result.succeeded } else { result.deleted > 0 };
         let needed = if is_serializable { 1 } else { answer.needed };
         let answer = Answer { value, version, existed, needed, ..answer };
@@ -290,9 +296,11 @@ impl EtcdClient {
             let old =
                 read.body.found().map(|(value, version)| Entry::new(Some(value), version, None));
             let applied = change.apply(old.as_ref(), Time(0), None);
-            let (value, _) = applied.map_err(|reason| Error::unchanged(request.key, reason))?;
+            let (value, _expires) =
+                applied.map_err(|reason| Error::unchanged(request.key, reason))?;
 
-            // Write only if the key has not changed since the read.
+            // Write only if the key has not changed since the read. A version's time is the key's
+            // revision (see `version_of`), and an absent key has revision 0.
             let mod_revision = match &old {
                 Some(old) => Number(old.version.time.0.into()),
                 None => Number(0),

@@ -96,16 +96,18 @@ pub(crate) struct LiveClient {
     routing: Arc<RoutingTable>,
     /// The time of the next ring refresh; zero after a response that contradicted the ring.
     refresh_at: Time,
-    /// Unresponsive addresses, each tried last until the given time.
+    /// Unresponsive addresses, each tried last until the given time. An address stays in the map,
+    /// and so has a short timeout, until it responds again.
     silent: BTreeMap<String, Time>,
     /// Addresses that returned a server error, each deprioritized until the given time.
     failing: BTreeMap<String, Time>,
-    /// The number of reads below a majority so far. They go to a key's replicas in turn.
+    /// Counts the reads whose level is below a majority, to rotate them over a key's replicas.
     weak_reads: usize,
     /// The last node tried by the latest key request.
     last_contact: Option<String>,
     /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
+    /// Remarks for the user, kept until [`LiveClient::take_notes`].
     notes: Vec<String>,
 }
 
@@ -172,7 +174,7 @@ impl LiveClient {
         response.map_err(|failure| unanswered(failure.describe(&node), &self.start_again("it")))
     }
 
-    /// Adopts the ring of a settled cluster, and forgets which nodes have failed.
+    /// Replaces the ring by `routing`, and forgets which nodes have failed.
     pub(crate) fn start_over(&mut self, routing: RoutingTable) {
         self.routing = Arc::new(routing);
         self.silent.clear();
@@ -216,7 +218,7 @@ impl LiveClient {
         // A node in an older term may still name a leader that has been replaced.
         let newest =
             pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
-        let ring = if self.routing.is_sharded() {
+        let leadership = if self.routing.is_sharded() {
             "sharded by the client".to_owned()
         } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
             format!("leader {leader}")
@@ -224,7 +226,7 @@ impl LiveClient {
             "no leader".to_owned()
         };
         let listing = first_names(&reached, MAX_LISTED);
-        Ok(format!("Connected to {nodes}: {listing} ({replicas}, {ring})."))
+        Ok(format!("Connected to {nodes}: {listing} ({replicas}, {leadership})."))
     }
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
@@ -261,8 +263,8 @@ impl LiveClient {
         RoutingTable::read(&response.parse().ok()?)
     }
 
-    /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the
-    /// nodes.
+    /// Gets `path` from all `nodes` at once. Returns each node's response in order, or `None`
+    /// if the node did not respond with a success.
     fn get_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
         let requests =
             nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
@@ -276,8 +278,8 @@ impl LiveClient {
             .collect()
     }
 
-    /// Fetches a page from each node, or `None` if the request fails. Fails with E199 if a page is
-    /// malformed.
+    /// Fetches the JSON document (*page*) at `path` from each node. A node whose request fails gets
+    /// `None`. Fails with E199 if a page is malformed.
     fn pages<T: DeserializeOwned>(
         &mut self,
         nodes: &[NodeAddr],
@@ -311,9 +313,9 @@ impl LiveClient {
         ))
     }
 
-    /// Returns the advice to start `nodes` again.
-    fn start_again(&self, nodes: &str) -> String {
-        format!("start {nodes} again with `{}`", self.config.restart_command)
+    /// Returns the advice to start the nodes again. `pronoun` is `it` or `them`.
+    fn start_again(&self, pronoun: &str) -> String {
+        format!("start {pronoun} again with `{}`", self.config.restart_command)
     }
 
     /// Rejects `what` on independent nodes, which share no leader and no gossip.
@@ -354,7 +356,8 @@ impl LiveClient {
         self.silent.get(&node.address).is_some_and(|until| self.http.now() < *until)
     }
 
-    /// Records a node's response or `failure`. Returns true if it just became unresponsive.
+    /// Records that a node has responded (`failure` is `None`), or why it has not. Returns true if
+    /// the node has just become unresponsive.
     fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
         match failure {
             None => {
@@ -364,7 +367,7 @@ impl LiveClient {
             // Ctrl-C says nothing about the node.
             Some(NoResponse::Stopped) => false,
             Some(_) => {
-                // The node may have left the ring, or moved to another address.
+                // Refresh the ring soon: the node may have left it, or moved to another address.
                 self.refresh_at = Time(0);
                 let until = self.http.now() + SILENT_FOR;
                 self.silent.insert(node.address.clone(), until).is_none()
@@ -373,12 +376,12 @@ impl LiveClient {
     }
 }
 
-/// Returns E145.
+/// Returns the error that no node has answered (E145). `asked` says which nodes were tried.
 fn unanswered(asked: String, advice: &str) -> Error {
     Error::NoNodeAnswered { asked, is_write: false, advice: advice.to_owned() }
 }
 
-/// Returns E145 for a request that would have changed something.
+/// Like [`unanswered`], for a request that would have changed something.
 fn undelivered(asked: String, advice: &str) -> Error {
     Error::NoNodeAnswered { asked, is_write: true, advice: advice.to_owned() }
 }

@@ -22,6 +22,7 @@ pub struct LocalCluster {
     engine: &'static dyn Engine,
     /// The replication factor that the cluster was started with.
     pub replicas: usize,
+    /// The user's settings for the store (`--set`), as names and values.
     settings: Vec<(String, String)>,
     nodes: Vec<LocalNode>,
     /// The partitions, the latency and the pauses.
@@ -60,8 +61,9 @@ impl LocalCluster {
         };
         let sites = (1..=nodes).map(|number| cluster.new_site(&format!("node{number}")));
         let sites = sites.collect::<Result<Vec<Site>, Error>>()?;
+        let is_joining = false;
         for site in &sites {
-            cluster.add(site, &sites, false)?;
+            cluster.add(site, &sites, is_joining)?;
         }
         Ok(cluster)
     }
@@ -79,7 +81,8 @@ impl LocalCluster {
         let peer = Port { own: self.free_port()?, advertised: self.free_port()? };
         let site = Site { name: name.to_owned(), client, peer, directory };
 
-        // Register marks before the node starts: an unrecognised connection cannot be cut.
+        // The proxies recognise the node's connections by its marks, strings that it sends on them.
+        // Register the marks before the node starts: an unrecognised connection cannot be cut.
         let marks = self.engine.marks(&site).into_iter().map(|mark| (mark, name.to_owned()));
         self.network.change(|links| links.marks.extend(marks));
         Ok(site)
@@ -89,7 +92,7 @@ impl LocalCluster {
     fn free_port(&mut self) -> Result<u16, Error> {
         let mut rng = Rng::from_seed(boot_id::random());
         let mut failure = io::Error::other("no port is free");
-        for _ in 0..1_000 {
+        for _ in 0..MAX_PORT_ATTEMPTS {
             let port = PORTS.start + rng.below(PORTS.len() as u64) as u16;
             match reserve(port) {
                 Ok(reservation) => {
@@ -103,7 +106,8 @@ impl LocalCluster {
         Err(cannot_start(failure))
     }
 
-    /// Starts a node for the first time. `members` includes it.
+    /// Starts a node for the first time. `members` includes it. `is_joining` is true if the other
+    /// members are a running cluster already.
     pub fn add(&mut self, site: &Site, members: &[Site], is_joining: bool) -> Result<(), Error> {
         let launch = Launch {
             node: site,
@@ -151,6 +155,7 @@ impl LocalCluster {
         }
     }
 
+    /// Kills a node, closes its proxies, and ends its pause.
     fn stop(&mut self, name: &str) {
         self.processes.kill(name);
         self.network.close(name);
@@ -180,6 +185,7 @@ impl LocalCluster {
 
     /// Returns the state implied by the injected faults, without contacting the node.
     pub fn state(&mut self, name: &str) -> NodeState {
+        // The majority includes the node itself.
         let has_link = |other: &&LocalNode| {
             !self.network.is_cut(name, &other.site.name)
                 && !self.network.is_cut(&other.site.name, name)
@@ -316,7 +322,8 @@ impl FaultInjection for LocalCluster {
             self.faults.push(fault.clone());
         }
         self.update_links();
-        Ok(FaultReport { bystanders, ..report(fault, true) })
+        let is_on = true;
+        Ok(FaultReport { bystanders, ..report(fault, is_on) })
     }
 
     fn resume_node(&mut self, name: &str) -> Result<FaultReport, Error> {
@@ -326,11 +333,13 @@ impl FaultInjection for LocalCluster {
         }
         self.processes.signal(name, Signal::Continue);
         self.faults.retain(|fault| fault.node() != Some(name));
-        Ok(report(Fault::Pause { node: name.to_owned() }, false))
+        let is_on = false;
+        Ok(report(Fault::Pause { node: name.to_owned() }, is_on))
     }
 
     fn heal_faults(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.faults.extract_if(.., |fault| fault.is_in(scope)).collect();
+        // A pause is the only fault here that names a node.
         for name in ended.iter().filter_map(Fault::node) {
             self.processes.signal(name, Signal::Continue);
         }
@@ -396,6 +405,7 @@ fn cannot_start(failure: io::Error) -> Error {
 /// Node ports lie below the ephemeral range, so that an outgoing connection cannot take a killed
 /// node's port.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
+const MAX_PORT_ATTEMPTS: usize = 1_000;
 
 #[cfg(test)]
 mod tests {

@@ -1,8 +1,9 @@
 //! Cuts and delays the links between nodes on this machine, without root.
 //!
 //! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port.
-//! The proxy identifies the connecting node by a *mark*, a known string in the byte stream.
-//! Unmarked connections belong to clients and are never cut.
+//! All connections come from this machine, so the proxy identifies the connecting node by a *mark*:
+//! a known string in the byte stream, such as the `User-Agent` of a kvsim node or the id of a
+//! Valkey node. Unmarked connections belong to clients and are never cut.
 //!
 //! Like TCP, a cut link delays bytes rather than dropping them: they arrive once the link heals.
 //! Each direction is cut independently, because the node that opened a connection may be the
@@ -109,7 +110,8 @@ async fn accept(listener: TcpListener, name: Arc<str>, port: u16, links: watch::
     }
 }
 
-/// Connects to the node and relays bytes in both directions.
+/// Connects to the node `name` at `port`, and relays bytes between it and the accepted connection
+/// `outer`, in both directions.
 async fn relay(
     outer: TcpStream,
     name: Arc<str>,
@@ -145,7 +147,8 @@ struct Direction<'a> {
 }
 
 impl Direction<'_> {
-    /// Reads and writes concurrently, so that chunk delays do not add up.
+    /// Copies bytes from `from` to `to`, holding each chunk back for its delay and while the link
+    /// is cut. Reading and writing run concurrently, so that the delays of chunks do not add up.
     async fn forward(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut rng: Rng) {
         let (sender, mut queue) = mpsc::channel(QUEUED_CHUNKS);
         let receive = async {

@@ -1,4 +1,5 @@
-//! Rereads every key in a history, so that the checker can tell a lost write from a late one.
+//! Rereads every key in a history of requests, and adds the reads to that history, so that the
+//! checker can tell a lost write from a late one.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -37,8 +38,8 @@ impl<'a> ReadBack<'a> {
         }
     }
 
-    /// Reads with `client`, plus `new_clients` if there are many keys. Returns the number of unread
-    /// keys.
+    /// Reads with `client`, plus `new_clients` on threads of their own if there are many keys.
+    /// `progress` gets the number of keys begun and the total. Returns the number of unread keys.
     pub fn run(
         &self,
         client: &mut dyn Client,
@@ -88,9 +89,10 @@ fn may_have_timed_out(error: &Error) -> bool {
     matches!(error, Error::NoNodeAnswered { .. }) || error.code() == ErrorCode::Timeout
 }
 
-/// Reads run in parallel, because one client would need minutes for a workload's keys on a slow
-/// network.
+/// The maximum number of additional clients. One client would need minutes for a workload's keys on
+/// a slow network.
 pub const MAX_NEW_CLIENTS: usize = 7;
+/// One additional client is started for every this many keys.
 const KEYS_PER_CLIENT: usize = 100;
-/// The number of reads that may time out.
+/// Reading stops after this many timeouts.
 const MAX_TIMEOUTS: usize = 10;

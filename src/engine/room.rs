@@ -1,12 +1,16 @@
-//! A guest's space quota (`--room`). The key prefix prevents name clashes, but does not stop kvsim
-//! filling the store.
+//! The space quota (`--room`) of kvsim as a *guest*: on somebody else's etcd, Valkey or Redis.
+//! The key prefix prevents name clashes, but does not stop kvsim filling the store.
 //!
 //! A session uses at most 10 % of the free space on the fullest node, and nothing once a node is
 //! half full, so repeated sessions cannot fill a store. `--room` sets the quota explicitly and
 //! raises the ceiling to 90 %.
 //!
-//! The quota is enforced in two ways. Each write is charged a conservative estimate before it is
-//! sent, because the store's metrics lag. The nodes are also polled, because the owner writes too.
+//! 1. Before a workload, [`Room::admit`] measures the nodes, and checks that the workload's
+//!    [`Demand`] fits. It returns a [`Permit`].
+//! 2. [`Permit::charge`] deducts a conservative estimate before each write is sent, because the
+//!    store's metrics lag.
+//! 3. Meanwhile threads poll the nodes, because the store's owner writes too. If a node gets too
+//!    full, the next charge fails.
 //!
 //! Caveats: each write is charged to every node, even if only one shard gets it. Free disk space
 //! and container limits are not visible to kvsim.
@@ -32,6 +36,7 @@ pub struct Footprint {
     pub per_client: Option<u64>,
     /// True if overwriting a value uses additional space.
     pub keeps_revisions: bool,
+    /// Creates the gauge for one node.
     pub gauge: fn(Arc<Access>) -> Box<dyn Gauge>,
 }
 
@@ -106,6 +111,7 @@ impl Room {
         let footprint = locked(&self.account).footprint;
         let mut permit =
             Permit { account: Arc::clone(&self.account), is_free: false, watchers: Vec::new() };
+        // Without writes, only connections could use space.
         if demand.keys == 0 && footprint.per_client.is_none() {
             return Ok(Permit { is_free: true, ..permit });
         }
@@ -162,6 +168,7 @@ pub struct Permit {
     account: Arc<Mutex<Account>>,
     /// True if the workload uses no space.
     is_free: bool,
+    /// One for each polling thread. Nothing is sent: dropping a sender ends its thread.
     watchers: Vec<Sender<()>>,
 }
 
@@ -199,8 +206,9 @@ struct Account {
     charges: HashMap<u64, u64>,
     /// The number of requests so far. The nodes are polled only while it grows.
     requests: u64,
-    /// The error that stops running workloads.
-    alarm: Option<Diagnostic>,
+    /// Set when a poll finds a node too full. Every charge then fails with it, until the next
+    /// workload is admitted.
+    stop_reason: Option<Diagnostic>,
 }
 
 impl Account {
@@ -214,7 +222,7 @@ impl Account {
             left: 0,
             charges: HashMap::new(),
             requests: 0,
-            alarm: None,
+            stop_reason: None,
         }
     }
 
@@ -229,6 +237,7 @@ impl Account {
             Some(idle_bytes) => idle_bytes + 2 * demand.value_size,
             None => 0,
         };
+        // Only the excess over the largest earlier workload is charged.
         let new_buffers = (demand.clients * per_client).saturating_sub(self.buffers);
         let needed = self.cost(demand.keys, demand.bytes).saturating_add(new_buffers);
 
@@ -257,8 +266,8 @@ impl Account {
             ));
         }
 
-        // The session may use the rest of its share, but must not fill a node beyond the ceiling.
-        self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
+        // The session may use the rest of its quota, but must not fill a node beyond the ceiling.
+        self.left = self.quota().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
             let message = format!(
                 "this needs about {} of space, but kvsim may use only {}",
@@ -272,15 +281,15 @@ impl Account {
         self.buffers += new_buffers;
         self.taken += new_buffers;
         self.left -= new_buffers;
-        self.alarm = None;
+        self.stop_reason = None;
         Ok(())
     }
 
     /// Charges a request. `value_size` is `None` for a read.
     fn charge(&mut self, key: &[u8], value_size: Option<usize>) -> Result<(), Error> {
         self.requests += 1;
-        if let Some(alarm) = &self.alarm {
-            return Err(Error::External(alarm.clone()));
+        if let Some(reason) = &self.stop_reason {
+            return Err(Error::External(reason.clone()));
         }
         let Some(value_size) = value_size else { return Ok(()) };
 
@@ -303,10 +312,10 @@ impl Account {
         Ok(())
     }
 
-    /// Records a measurement, and raises the alarm if the store is too full.
+    /// Records a measurement, and stops the workloads if the store is too full.
     fn on_measured(&mut self, node: &Endpoint, space: Space) {
         let before = self.spaces.insert(node.name.clone(), space);
-        let alarm = if space.has_alarm {
+        let reason = if space.has_alarm {
             full(node, HAS_ALARM, false).diagnostic()
         } else if before.is_some_and(|before| space.evictions > before.evictions) {
             full(node, "it has evicted keys", false).diagnostic()
@@ -315,7 +324,7 @@ impl Account {
         } else {
             return;
         };
-        self.alarm.get_or_insert(alarm);
+        self.stop_reason.get_or_insert(reason);
     }
 
     /// Estimates the space for `keys` keys totalling `bytes`, doubled for allocator and page
@@ -324,9 +333,10 @@ impl Account {
         keys.saturating_mul(self.footprint.per_key).saturating_add(bytes.saturating_mul(2))
     }
 
-    /// Returns the session's total quota in bytes.
-    fn share(&self) -> u64 {
-        self.granted.unwrap_or_else(|| (self.headroom(100) / 10).min(MAX_SHARE))
+    /// Returns the session's total quota in bytes: `--room`, or else a tenth of the free space on
+    /// the fullest node.
+    fn quota(&self) -> u64 {
+        self.granted.unwrap_or_else(|| (self.headroom(100) / 10).min(MAX_DEFAULT_QUOTA))
     }
 
     /// Returns the maximum fill level of a node, in percent.
@@ -382,8 +392,8 @@ fn size(bytes: u64) -> String {
 /// The maximum fill level in percent: by default, and with `--room`.
 const CEILING: u64 = 50;
 const GRANTED_CEILING: u64 = 90;
-/// The cap on the default quota, because a server without a limit shares its machine's memory.
-const MAX_SHARE: u64 = 250_000_000;
+/// The default quota needs a cap, because a server without a limit shares its machine's memory.
+const MAX_DEFAULT_QUOTA: u64 = 250_000_000;
 /// The bytes of a client's key with its prefix, and of the shortest value.
 const CLIENT_KEY_BYTES: u64 = 48;
 const MEASURE_EVERY: Duration = Duration::from_millis(100);

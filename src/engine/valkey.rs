@@ -3,6 +3,9 @@
 //! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a
 //! write at once, and replicates it asynchronously. A write at a level above one is followed by
 //! `WAIT`. There is no quorum read.
+//!
+//! A *shard* is a primary with the nodes that replicate it, and `replicas` is the size of a shard.
+//! Each node listens on its `own` ports, but advertises those of kvsim's proxies in front of it.
 
 mod client;
 mod connection;
@@ -58,7 +61,7 @@ impl Engine for Valkey {
         Err(unsupported("Valkey and Redis read from one node, so they have no quorum read", hint))
     }
 
-    /// Ctrl-C waits for a batch, whose keys may have to be sent one by one.
+    /// Batches are small because Ctrl-C must wait for one, and its keys may be sent one by one.
     fn max_batch(&self) -> usize {
         250
     }
@@ -67,7 +70,8 @@ impl Engine for Valkey {
         Box::new(ValkeyClient::new(access, number))
     }
 
-    /// A failover needs a majority of the primaries, so there are three by default.
+    /// Returns `(nodes, replicas)`. The default is three shards, because a failover needs a
+    /// majority of the primaries.
     fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
         let replicas = replicas.unwrap_or(2);
         let nodes = nodes.unwrap_or(3 * replicas);
@@ -86,8 +90,8 @@ impl Engine for Valkey {
     }
 
     fn prepare(&self, Launch { node, settings, .. }: &Launch) -> io::Result<Command> {
-        // Preassign the normally random node id, because the proxies need it before the node sends
-        // anything.
+        // A server normally picks a random id. Assign one in its `nodes.conf` instead, because the
+        // proxies must know the id before the node sends anything (see `marks`).
         let own_line = format!("{} :0@0 myself,master - 0 0 0 connected", id(node));
         fs::write(
             node.directory.join("nodes.conf"),
@@ -103,7 +107,8 @@ impl Engine for Valkey {
         set("cluster-announce-ip", "127.0.0.1");
         set("cluster-announce-port", &node.client.advertised.to_string());
         set("cluster-announce-bus-port", &node.peer.advertised.to_string());
-        // The default is 15 s. With 2 s, load alone can cause a failover on a small machine.
+        // Fail over after 5 s instead of the default 15 s. With only 2 s, load alone can cause a
+        // failover on a small machine.
         set("cluster-node-timeout", "5000");
         // Lets a killed node recover from its log, as in the other engines.
         set("appendonly", "yes");
@@ -118,8 +123,8 @@ impl Engine for Valkey {
         self.how_to_install
     }
 
-    /// Messages on the cluster bus begin with the id of their sender. A replica tells its primary
-    /// where it listens.
+    /// A proxy recognises the connections that `node` opens by two strings. Messages on the cluster
+    /// bus carry the id of their sender, and a replica tells its primary its `listening-port`.
     fn marks(&self, node: &Site) -> Vec<String> {
         let port = node.client.own.to_string();
         vec![id(node), format!("listening-port\r\n${}\r\n{port}\r\n", port.len())]
@@ -166,7 +171,8 @@ impl Engine for Valkey {
     }
 
     fn replicas_of(&self, primary: &Site, others: &[Site]) -> Result<Vec<Site>, Error> {
-        // The slot map omits a primary whose join failed, which has replicas but no slots.
+        // The slot map would not do: it omits a primary whose join failed, which has replicas but
+        // no slots.
         let listing = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
 
         // A line begins with a node's id, and its fourth word is the id of that node's primary.
@@ -197,6 +203,7 @@ impl Engine for Valkey {
         Ok(())
     }
 
+    /// Moves the node's slots to the other primaries, then makes all other nodes forget it.
     fn remove(
         &self,
         node: &Site,
@@ -313,7 +320,8 @@ fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Re
     let receiver_id = id(receiver);
     let words = [&["MIGRATESLOTS", "SLOTSRANGE"], &bounds[..], &["NODE", &receiver_id]].concat();
 
-    // The donor rejects this until it knows the receiver, and while the migration is running.
+    // Repeat the command until the donor no longer owns the slots. It rejects the command until it
+    // knows the receiver, and while the migration is running. Those errors only cause a retry.
     retry.until(|| {
         let map = slot_map(donor, std::slice::from_ref(donor))?;
         if !map.slots_of(&donor.name).contains(first) {

@@ -1,4 +1,9 @@
-//! The requests of a session and its background clients, each recorded in one history.
+//! Sends requests to a real cluster, and records them for `check`.
+//!
+//! - [`call`] and [`call_batch`] send requests and time them.
+//! - [`SharedHistory`] wraps both, and records when each request starts and ends.
+//! - [`BackgroundClients`] runs the `clients` command. A [`Workload`] draws the requests and keeps
+//!   the statistics, and one thread per client sends them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -39,7 +44,8 @@ impl SharedHistory {
         result
     }
 
-    /// The clock is read under the lock, so that the times are in the order of the events.
+    /// Records the start of a request. The clock is read under the lock, so that the times are in
+    /// the order of the events.
     fn begin(&self, request: &Request) -> Option<Ticket> {
         self.recorder().begin(request.key, request.action, request.ttl, self.clock.now())
     }
@@ -73,8 +79,8 @@ impl SharedHistory {
 }
 
 /// Sends the requests of a [batch](Client::call_batch) without recording them. Requests that
-/// cannot be batched are sent in order, up to the first failure. Each report gets its share of the
-/// batch's time.
+/// the client could not batch are sent one by one, up to the first failure. Each batched report
+/// gets an equal share of the batch's time.
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.call_batch(requests);
@@ -86,7 +92,7 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
     let mut results = Vec::new();
     for (request, answer) in requests.iter().zip(answers) {
         let result = match answer {
-            Some(answer) => answer.and_then(|report| finish(client, request, report, share)),
+            Some(answer) => answer.and_then(|report| finish_report(client, request, report, share)),
             None if has_failed => Err(error(
                 ErrorCode::Unavailable,
                 "an earlier request has failed",
@@ -104,11 +110,11 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
 pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
     let clock = MonotonicClock::start();
     let report = client.call(request)?;
-    finish(client, request, report, clock.elapsed())
+    finish_report(client, request, report, clock.elapsed())
 }
 
 /// Sets the report's duration. Fails if an `only_if_absent` put found a conflicting value.
-fn finish(
+fn finish_report(
     client: &mut dyn Client,
     request: &Request,
     mut report: OpReport,
@@ -159,7 +165,8 @@ pub struct ClientsPlan {
     pub prefix: String,
     /// The total request limit across all clients.
     pub max_requests: u64,
-    /// A guest's permit. The clients stop when its quota runs out or the store is too full.
+    /// The permit to use space on an external cluster. The clients stop when its quota runs out or
+    /// the store is too full.
     pub permit: Option<Permit>,
 }
 
@@ -177,8 +184,10 @@ pub struct BackgroundClients {
 /// The state that the client threads of one run share.
 struct SharedRun {
     plan: ClientsPlan,
+    /// Measures the time since the start of the run.
     clock: MonotonicClock,
     must_stop: AtomicBool,
+    /// The out-of-space error that ended the run early.
     stopped_by: OnceLock<Diagnostic>,
     state: Mutex<RunState>,
 }
@@ -186,6 +195,7 @@ struct SharedRun {
 struct RunState {
     workload: Workload,
     rng: Rng,
+    /// The number of requests begun.
     requests: u64,
     /// The latest time at which a client finished.
     ended: Duration,
@@ -296,7 +306,8 @@ impl SharedRun {
 
     /// Waits for the next request, and returns it with the time of its arrival.
     fn next_request(&self) -> Option<(WorkloadRequest, Duration)> {
-        // An open loop follows its schedule. In a closed loop, the next request arrives at once.
+        // An open loop follows its schedule, unless the run has ended early. In a closed loop, the
+        // next request arrives at once.
         let arrival = self.with_workload(|workload, now, rng| match workload.options.load {
             Load::Rate(rate) if !workload.is_over(Duration::ZERO) => {
                 workload.next_arrival(rate, rng)
@@ -339,7 +350,7 @@ impl SharedRun {
         next
     }
 
-    /// Sends a request. A guest stops all its clients on the first out-of-space error.
+    /// Sends a request. Under a permit, the first out-of-space error stops all clients.
     fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
         let Some(permit) = &self.plan.permit else {
             return self.plan.history.call(client, request);
@@ -356,7 +367,8 @@ impl SharedRun {
 
     fn stop(&self) {
         self.must_stop.store(true, Ordering::Relaxed);
-        // Do not close intervals here: the clients may have finished long ago.
+        // Not `with_workload`, which would end the report's intervals up to now: the clients may
+        // have finished long ago.
         let mut state = locked(&self.state);
         state.workload.stop_at(self.clock.elapsed());
     }

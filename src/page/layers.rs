@@ -1,15 +1,17 @@
 //! The SVG layers that the page stacks to show the ring.
 //!
-//! The page asks for a layer by its name, which is made of the `id`s of events:
+//! The page asks for a layer by its name. `RING`, `KEYS` and `MOVED` are the `id`s of a recording's
+//! `Ring`, `Keys` and `Moved` events:
 //!
 //! | name | shows |
 //! |---|---|
 //! | `arcs/RING` | the ranges of the nodes |
-//! | `dots/RING/KEYS` | the keys |
+//! | `dots/RING/KEYS` | a sample of the keys |
 //! | `walk/RING/KEY` | the path from a key to its replicas; `KEY` is its text in the recording |
 //! | `moved/MOVED` | a join or a removal |
 //!
-//! A live page fetches layers on demand. A saved page has no server, so it embeds a selection.
+//! A live page fetches layers on demand, from [`draw`]. A saved page has no server, so
+//! [`for_saved_page`] predicts which layers it will ask for, and embeds those.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +46,7 @@ pub struct Dots {
     svg: String,
 }
 
-/// A join or a removal, with one panel for each placement.
+/// A join or a removal, with one panel for each way of placing the keys.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Moved {
@@ -82,7 +84,7 @@ fn events(recording: &Recording) -> impl Iterator<Item = &RecordedEvent> {
     recording.events.iter().map(|timed| &timed.event)
 }
 
-/// Returns the dial of the ring whose id is `wanted_id`.
+/// Returns the ring whose id is `wanted_id`, ready to be drawn.
 fn find_dial(recording: &Recording, wanted_id: &str) -> Option<Dial> {
     for event in events(recording) {
         if let RecordedEvent::Ring { id, members, replicas, .. } = event
@@ -119,19 +121,21 @@ fn find_sample(recording: &Recording, wanted_id: &str) -> Option<KeySample> {
     None
 }
 
-/// Draws the layers that a recording needs, by name. Each kind has a budget in bytes, which
-/// favours later layers.
+/// Draws the layers that a saved page needs, and returns them by name.
+///
+/// Each kind of layer has a budget in bytes. The layers are drawn from the end of the recording
+/// backwards until the budget is spent, so a long recording may lack its early layers.
 pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
     let names = LayerNames::new(recording);
     let mut layers = BTreeMap::new();
-    let kinds = [
+    let names_and_budgets = [
         (names.arcs, usize::MAX),
         (names.dots, 300_000),
         (names.moved, 400_000),
         (names.shown_walks, 300_000),
         (names.other_walks, 25_000),
     ];
-    for (names, budget) in kinds {
+    for (names, budget) in names_and_budgets {
         let mut bytes = 0;
         for name in names.into_iter().rev() {
             if bytes < budget
@@ -177,9 +181,8 @@ impl LayerNames {
     /// Adds the layers of dots. Skips small changes when there are many dots; the page then reuses
     /// the previous drawing.
     fn add_dots(&mut self, recording: &Recording) {
-        // The ids of the current ring and sample.
-        let mut ring = "";
-        let mut keys = None;
+        let mut ring_id = "";
+        let mut sample_id = None;
         let mut sample = KeySample::default();
         // The size of the sample in the last drawing.
         let mut drawn_keys = 0;
@@ -187,13 +190,13 @@ impl LayerNames {
         for timed in &recording.events {
             let is_due = match &timed.event {
                 RecordedEvent::Ring { id, .. } => {
-                    let has_changed = ring != id;
-                    ring = id;
+                    let has_changed = ring_id != id;
+                    ring_id = id;
                     has_changed
                 }
                 // Within a command, draw whenever the sample has doubled.
                 RecordedEvent::Keys { id, change } => {
-                    keys = Some(id);
+                    sample_id = Some(id);
                     sample.apply(change);
                     sample.keys.len() > 2 * drawn_keys
                 }
@@ -206,28 +209,31 @@ impl LayerNames {
                 _ => false,
             };
             if is_due {
-                self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
+                self.dots.extend(sample_id.map(|id| format!("dots/{ring_id}/{id}")));
                 drawn_keys = sample.keys.len();
             }
         }
 
         // The final state is always drawn.
-        self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
+        self.dots.extend(sample_id.map(|id| format!("dots/{ring_id}/{id}")));
     }
 
-    /// Adds the layers of walks. The page shows the walk of the key in focus, so this follows the
-    /// focus as `web/src/model/cluster.ts` does.
+    /// Adds the layers of walks. During playback the page shows the walk of one key, the *focus*.
+    /// This moves the focus by the same rules as `web/src/model/cluster.ts`. It goes to the key of:
+    ///
+    /// - a request that the user typed, unless its command sends more than [`SHOWN_REQUESTS`];
+    /// - a *mark*, which is a notable moment such as a stale read;
+    /// - a command that asks where a key is.
     fn add_walks(&mut self, recording: &Recording) {
         let mut ring = "";
         let mut focus = None;
         // All rings so far, and all keys that have been in focus.
         let mut rings = Vec::new();
         let mut focused_keys = Vec::new();
-        // The key in focus when the present command began, its number of requests, and the kinds of
-        // its marks.
-        let mut earlier_focus = None;
+        // The state of the present command.
+        let mut focus_before_command = None;
         let mut requests = 0;
-        let mut mark_kinds = Vec::new();
+        let mut seen_mark_kinds = Vec::new();
 
         for event in events(recording) {
             let key = key_of(event);
@@ -237,23 +243,24 @@ impl LayerNames {
                     rings.push(ring);
                 }
                 RecordedEvent::Command { text } => {
-                    earlier_focus = focus;
-                    mark_kinds.clear();
+                    focus_before_command = focus;
+                    seen_mark_kinds.clear();
                     // A bulk command starts at the limit, so none of its requests gets the focus.
                     requests = if is_bulk(text) { SHOWN_REQUESTS } else { 0 };
                 }
-                // Only a command's first mark of each kind moves the focus.
-                RecordedEvent::Mark { kind, .. } if mark_kinds.contains(kind) => {
+                // Only a command's first mark of each kind moves the focus, but a viewer may jump
+                // to the later ones.
+                RecordedEvent::Mark { kind, .. } if seen_mark_kinds.contains(kind) => {
                     self.other_walks.extend(key.map(|key| format!("walk/{ring}/{key}")));
                 }
                 RecordedEvent::Mark { kind, .. } => {
-                    mark_kinds.push(*kind);
+                    seen_mark_kinds.push(*kind);
                     focus = key.or(focus);
                 }
-                // After too many requests, the focus returns to where it was before the command.
+                // A request that the user typed. After too many, the focus returns to where it was.
                 RecordedEvent::Start(start) if !start.sample => {
                     requests += 1;
-                    focus = if requests <= SHOWN_REQUESTS { key } else { earlier_focus };
+                    focus = if requests <= SHOWN_REQUESTS { key } else { focus_before_command };
                 }
                 RecordedEvent::Focus { .. } => focus = key.or(focus),
                 _ => continue,
@@ -292,12 +299,13 @@ fn key_of(event: &RecordedEvent) -> Option<&ShortKey> {
 
 /// Parses a key with the prompt's double-quoted escapes. Quotes need no escaping.
 fn typed_key(text: &str) -> Option<Key> {
+    // `unquote` starts after the opening quote, and reads up to the closing one.
     let quoted = format!("{}\"", text.replace('"', "\\x22"));
     Key::new(escape::unquote(b'"', quoted.as_bytes())?.0).ok()
 }
 
-/// The values of the sliders. `read` and `write` are the numbers of replicas that a request waits
-/// for.
+/// The values of the page's sliders. `read` and `write` are the numbers of replicas that a request
+/// waits for.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RingSettings {
@@ -345,7 +353,8 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
     let dial = Dial::new(&RingMember::all(&members, &members), replicas);
 
     let keys = cluster.world_view().stored_keys().keys;
-    let copies = copies_by_node(&keys, &dial.ring, usize::MAX);
+    let all_replicas = usize::MAX;
+    let copies = copies_by_node(&keys, &dial.ring, all_replicas);
     let copies_of =
         |member: &Member| (member.name.clone(), copies.get(&member.id).copied().unwrap_or(0));
     Preview {
@@ -357,7 +366,8 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
     }
 }
 
-/// Up to this number of keys, a saved page has a drawing after each command.
+/// Up to this number of keys, a saved page has a drawing of the dots after each command. It also
+/// offers the walks of this many recent keys on every ring, as far as the budget allows.
 const FEW_KEYS: usize = 100;
 /// The number of requests of one command that playback shows.
 const SHOWN_REQUESTS: usize = 3;

@@ -15,12 +15,14 @@ pub use plots::{plot, plots};
 pub use ring::file::{last_movement, ring};
 pub use timeline::timeline;
 
-/// Draws an operation's messages as a sequence diagram. `put` is the written value, if any.
+/// Draws an operation's messages as a sequence diagram, with a column for each node and time
+/// running down. `put` is the written value, if any.
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let names = participants(trace);
     let messages = without_retries(&trace.messages);
     let rows = rows(trace, &messages);
 
+    // In pixels: rows are 40 apart below the names, and columns 210 apart beside the times.
     let y = |row: Row| 130.0 + 40.0 * rows.partition_point(|other| *other < row) as f64;
     let x = |name: &str| {
         let column = names.iter().position(|other| *other == name).unwrap_or(0);
@@ -49,10 +51,10 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
     for (nth, message) in messages.iter().enumerate() {
         let from = (x(&message.from), y(Row::start_of(message)));
         let to = (x(&message.to), y(Row::end_of(message, nth, trace)));
-        let color = if message.from == trace.coordinator { COLORS[0] } else { COLORS[2] };
+        let color = if message.from == trace.coordinator { BLUE } else { GREEN };
         let (color, style, suffix) = match message.end {
             MessageEnd::Arrived(_) => (color, ARROW, ""),
-            MessageEnd::Lost(_) => (COLORS[5], DASHED, ", lost"),
+            MessageEnd::Lost(_) => (RED, DASHED, ", lost"),
             MessageEnd::InFlight => (color, DASHED, ", on its way"),
         };
         if message.from == message.to {
@@ -60,6 +62,7 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
         } else {
             svg.line(from, to, color, style)
         }
+        // The label goes beyond the tip of the arrow.
         let (gap, class) = if to.0 > from.0 { (12.0, "") } else { (-12.0, "end") };
         svg.text((to.0 + gap, to.1), class, &format!("{}{suffix}", message.kind.name()));
     }
@@ -72,7 +75,7 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
     time: Time,
-    /// The index of the message that ends in this row, if any.
+    /// The index of the message that ends in this row, if any. `None` sorts first.
     message: Option<usize>,
 }
 
@@ -237,6 +240,9 @@ const INK: &str = "#1f2328";
 /// Colours that colour-blind people can tell apart (Okabe and Ito, "Color Universal Design", 2008).
 const COLORS: [&str; 7] =
     ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442"];
+const BLUE: &str = COLORS[0];
+const GREEN: &str = COLORS[2];
+const RED: &str = COLORS[5];
 const ARROW: &str = r#" marker-end="url(#tip)""#;
 const DASHED: &str = r#" stroke-dasharray="5 5""#;
 

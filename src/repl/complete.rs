@@ -1,6 +1,8 @@
 //! Completion and hints for the word under the cursor, based on the grammar, node names and
 //! recently used keys.
 //!
+//! [`word_at_end`] finds out what the word must be: a command, a flag or an argument of some kind.
+//! TAB then offers its [`files`](CursorWord::files) or [`candidates`](CursorWord::candidates).
 //! Inside quotes only files are offered.
 
 use std::collections::BTreeSet;
@@ -64,8 +66,12 @@ pub struct CursorWord<'a> {
 enum WordRole {
     Command,
     Flag(&'static Spec),
-    Argument { spec: &'static Spec, index: usize },
+    Argument {
+        spec: &'static Spec,
+        index: usize,
+    },
     FlagValue(ArgKind),
+    /// The command is unknown, or the word is quoted text.
     Nothing,
 }
 
@@ -134,23 +140,23 @@ fn last_statement(text: &str) -> Statement<'_> {
 
 /// Returns the role of `word` in a command, after the arguments and flags `before` it.
 fn role_in(spec: &'static Spec, before: &[&str], word: &str) -> WordRole {
-    let mut index = 0;
+    let mut argument_count = 0;
     let mut awaited_value = None;
-    for word in before {
+    for earlier in before {
         if awaited_value.is_some() {
             // The value of a flag does not count as an argument.
             awaited_value = None;
-        } else if let Some(flag) = spec.flag(word) {
+        } else if let Some(flag) = spec.flag(earlier) {
             awaited_value = flag.value;
         } else {
-            index += 1;
+            argument_count += 1;
         }
     }
 
     match awaited_value {
         Some(value) => WordRole::FlagValue(value.kind),
         None if word.starts_with('-') => WordRole::Flag(spec),
-        None => WordRole::Argument { spec, index: spec.argument_index(index) },
+        None => WordRole::Argument { spec, index: spec.argument_index(argument_count) },
     }
 }
 
@@ -179,7 +185,8 @@ impl CursorWord<'_> {
         };
         let names = names_in(directory, prefix);
 
-        // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
+        // TAB inserts the common prefix of the paths, so all of them are quoted or none is. They
+        // stay plain if the user has typed no quote, and no path needs one.
         let path_of = |name: &String| format!("{directory}{name}");
         let is_plain = typed == self.word
             && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
@@ -234,7 +241,7 @@ impl CursorWord<'_> {
     fn values(&self, kind: ArgKind, names: &KnownNames) -> Vec<String> {
         match kind {
             ArgKind::Command => to_strings(SPECS.iter().flat_map(Spec::names)),
-            ArgKind::Node | ArgKind::Sides if self.word.starts_with('@') => roles(&names.keys),
+            ArgKind::Node | ArgKind::Sides if self.word.starts_with('@') => node_roles(&names.keys),
             ArgKind::Node | ArgKind::Sides => names.nodes.clone(),
             ArgKind::NewNode => vec![free_name(&names.nodes)],
             ArgKind::Key => names.keys.clone(),
@@ -256,7 +263,8 @@ impl CursorWord<'_> {
         }
     }
 
-    /// Returns the names of the remaining arguments, if the cursor follows a space.
+    /// Returns the names of the remaining arguments, if the cursor follows a space: `VALUE` after
+    /// `put apple `.
     pub fn hint(&self) -> Option<String> {
         let WordRole::Argument { spec, index } = self.role else { return None };
         let rest = spec.arguments.get(index..)?;
@@ -296,8 +304,9 @@ fn names_in(directory: &str, prefix: &str) -> BTreeSet<String> {
     names
 }
 
-/// Returns role completions, using only the most recent key.
-fn roles(keys: &[String]) -> Vec<String> {
+/// Returns the words that name a node by its role, such as `@leader` or `@primary:apple`. Only the
+/// most recent key is offered.
+fn node_roles(keys: &[String]) -> Vec<String> {
     let mut roles = vec!["@leader".to_owned(), "@last".to_owned()];
     if let Some(key) = keys.first() {
         roles.push(format!("@primary:{key}"));

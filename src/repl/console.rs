@@ -1,5 +1,5 @@
-//! Passes one statement from a driver to a session: checks it, confirms it, runs it and prints the
-//! result.
+//! Passes one statement from a [`Driver`], such as the prompt or a script, to a [`Session`]: checks
+//! it, confirms it, runs it and prints the result.
 //!
 //! Commands that use the terminal, or that need a file name confirmed, are handled here.
 
@@ -84,7 +84,8 @@ impl Console {
             Ok(())
         });
 
-        // Flush buffered output before any potentially slow command.
+        // Buffer the output of simulated requests while more input is waiting. Any other command
+        // may be slow, so flush before it.
         let may_buffer = driver.has_next()
             && session.simulation().is_some()
             && input.command().is_some_and(is_single_request);
@@ -102,7 +103,7 @@ impl Console {
         let name = input.name().map(str::to_owned);
         let is_timed = self.is_timing && input.parsed.is_ok();
         let stopwatch = if is_timed { Some(MonotonicClock::start()) } else { None };
-        let result = self.answer(session, input, driver);
+        let result = self.execute(session, input, driver);
         self.output.end_progress();
         if let Err(CommandError::Output(error)) = result {
             return Err(error);
@@ -155,7 +156,7 @@ impl Console {
     }
 
     /// Handles the commands that concern the console, and passes all others to the session.
-    fn answer(
+    fn execute(
         &mut self,
         session: &mut Session,
         input: Input,
@@ -195,7 +196,7 @@ impl Console {
             }
         }
 
-        // Key commands are bounded by their timeout.
+        // A command that names keys needs no spinner, because its timeout bounds the wait.
         if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
             && command.keys().is_empty()
         {
@@ -258,6 +259,7 @@ impl Console {
             key.clone_from(&self.last_key);
         }
 
+        // A command that only looks, such as `where`, does not change the last key.
         let keys = command.keys();
         if *effect != Effect::Looks
             && let Some(key) = keys.last()
@@ -273,8 +275,8 @@ impl Console {
 }
 
 impl StatementOutcome {
-    /// Returns true after an error that may have spoiled a transaction, and that does not say so
-    /// itself.
+    /// Returns true after an error that may have [spoiled](super::input) a transaction. That
+    /// excludes `StepFailed`, whose message already says so.
     pub fn may_have_spoiled(&self) -> bool {
         self.error.as_ref().is_some_and(|error| error.code() != Some(ErrorCode::StepFailed))
     }
@@ -294,6 +296,7 @@ fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) ->
     let Some(question) = question else { return true };
     let Ok(parsed) = &mut input.parsed else { return true };
 
+    // The command runs only if the person agrees, so it can be marked as confirmed already.
     if let Command::Operator(OperatorCommand::ClearData { confirmed })
     | Command::Session(SessionCommand::Reset { confirmed }) = &mut parsed.command
     {
@@ -304,6 +307,7 @@ fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) ->
     editor.confirm(&format!("{question} [y/N] "))
 }
 
+/// Asks a yes-or-no question. Returns false if there is no person to ask.
 fn ask(driver: &mut dyn Driver, question: &str) -> bool {
     driver.editor().is_some_and(|editor| editor.confirm(question))
 }

@@ -6,8 +6,8 @@ use super::Printer;
 use super::editor::LineEditor;
 use crate::command::{CommandError, CommandResult, ParsedCommand, UsageError};
 
-/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything,
-/// and never prompt.
+/// A source of commands: the prompt, a script, a lesson or the web page. The default methods allow
+/// every command, and never prompt.
 pub trait Driver {
     /// Refuses a command that may not come from this source.
     fn allow(&self, _: &ParsedCommand) -> Result<(), CommandError> {
@@ -19,7 +19,7 @@ pub trait Driver {
         None
     }
 
-    /// Shows the result of the command `name`, and decides whether it counts as a failure.
+    /// Counts the result of the command `name` towards the exit code, and prints it.
     fn show(
         &mut self,
         output: &mut Printer,
@@ -30,7 +30,8 @@ pub trait Driver {
         output.result(name, result, self.line())
     }
 
-    /// Like [`Driver::show`], for the result of background work.
+    /// Like [`Driver::show`], for a result that is not that of the current command, such as the
+    /// result of background work.
     fn show_unrelated(
         &mut self,
         output: &mut Printer,

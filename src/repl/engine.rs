@@ -4,7 +4,7 @@
 //! `benchmark`.
 //!
 //! On an external cluster, the session is the *operator* of kvsim nodes, but only a *guest* on
-//! etcd, Valkey or Redis.
+//! etcd, Valkey or Redis. A guest may use only a limited amount of space, its quota.
 
 mod demand;
 mod reports;
@@ -25,19 +25,20 @@ use crate::engine::{EngineCluster, EngineKind, PutMode};
 
 impl CommandBackend for EngineCluster {}
 
-/// Executes a command.
+/// Executes a command on a real engine. If Ctrl-C has interrupted it, its error usually becomes
+/// [`CommandError::Stopped`].
 pub(super) fn run(
     cluster: &mut EngineCluster,
     spec: &Spec,
     command: Command,
     progress: &mut dyn Progress,
 ) -> Result<Response, CommandError> {
-    // A guest must not be told to add `--yes`.
+    // A guest may not clear the data. Refuse now, or `clear --data` would first ask for `--yes`.
     if let Command::Operator(OperatorCommand::ClearData { .. }) = command {
         cluster.check_not_guest()?;
     }
     cluster.refresh();
-    // A node may have exited since the last command.
+    // Record the active faults, because a node may have exited since the last command.
     cluster.note_faults(false);
 
     let result = match command {
@@ -49,14 +50,16 @@ pub(super) fn run(
         command => run_plain(cluster, command, progress),
     };
     cluster.note_faults(false);
-    if let Some(detour) = cluster.take_detour() {
-        progress.report(Report::Note(detour))?;
+    if let Some(notice) = cluster.take_redirect_notice() {
+        progress.report(Report::Note(notice))?;
     }
 
     match result {
-        // Leave verdicts unwrapped, because the script driver matches on them.
+        // `Live` marks the durations of a response as wall-clock time. A verdict stays unwrapped,
+        // because the script driver matches on it.
         Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
+        // An unsupported command says so, even after Ctrl-C.
         Err(error) if matches!(error.cluster_error(), Some(Error::Unsupported { .. })) => {
             Err(error)
         }
@@ -80,6 +83,7 @@ fn stopped(spec: &Spec, error: CommandError) -> CommandError {
         CommandError::Load { line, .. } => {
             format!(" at line {line}")
         }
+        // `number` is the key that has failed, counted from 1.
         CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
         CommandError::Cluster { error, hint } if error.is_indeterminate() => {
             // The outcome is indeterminate, as after a timeout, so keep the retry advice.
@@ -103,7 +107,8 @@ fn run_plain(
     command: Command,
     progress: &mut dyn Progress,
 ) -> Result<Response, CommandError> {
-    // Skip admission inside a spoiled transaction, where the command will be rejected.
+    // A guest needs a permit for the space that `fill` or `load` will use. Inside a transaction it
+    // needs none, because these commands are refused there.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
         cluster.permit = match demand::estimate(&command) {
             Some(demand) => cluster.admit(demand)?,

@@ -1,7 +1,9 @@
-//! One statement on its way from a driver to the session.
+//! One statement on its way from a [driver](super::driver::Driver), such as the prompt or a script,
+//! to the session.
 //!
-//! A statement that cannot be parsed, or that a driver refuses, still reaches the session. It may
-//! be a step of a transaction, and the other steps must not commit without it.
+//! A statement that cannot be parsed, or that a driver refuses, still reaches the session, because
+//! it may be a step of a transaction. In `begin; putt a 1; put b 2; commit`, `b` must not be
+//! written without `a`. So the [`LostStep`] *spoils* the transaction, which then cannot commit.
 
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
@@ -66,7 +68,8 @@ impl Input {
         }
     }
 
-    /// Rejects the statement if it breaks `rule`. An earlier rejection takes precedence.
+    /// Refuses the statement if `rule` fails. The rule gets the command, which it may modify, and
+    /// its text. It does not run if the statement is refused already.
     pub fn check(
         &mut self,
         rule: impl FnOnce(&mut ParsedCommand, &str) -> Result<(), CommandError>,
@@ -103,7 +106,8 @@ impl From<String> for Typed {
 #[derive(Clone)]
 pub struct LostStep {
     step: FailedStep,
-    /// The transactions that it would have entered, if it was a `begin` or a `switch`.
+    /// The transactions to spoil if none is current. `None` unless the input was a `begin` or a
+    /// `switch`.
     enters: Option<Spoils>,
 }
 
@@ -139,14 +143,15 @@ impl LostStep {
 
     /// Spoils the transactions that lost this step, so that they cannot commit, and returns them.
     ///
-    /// A failed `begin` or `switch` enters a spoiled transaction. Otherwise later steps would run
-    /// outside any transaction.
+    /// A failed `begin` or `switch` still enters a transaction, a spoiled one, so that the steps
+    /// after it do not take effect one by one.
     pub fn spoil(&self, transactions: &mut OpenTransactions) -> Option<Spoils> {
         let spoiled = if transactions.current().is_some() {
             Spoils::Current
         } else {
             // Outside a transaction, only a `begin` or a `switch` has anything to spoil.
             let entered = self.enters?;
+            // A `switch` needs a new transaction too if none is open.
             if transactions.names().is_empty() { Spoils::New } else { entered }
         };
 
@@ -160,11 +165,11 @@ impl LostStep {
 /// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a
 /// `switch NAME`.
 ///
-/// The last statement that enters or leaves a transaction decides. A misspelt command counts as
-/// entering, but not as leaving.
+/// The last statement that enters or leaves a transaction decides. A misspelt `begin` or `switch`
+/// counts, but a misspelt `commit` or `abort` does not.
 pub fn entered_by(line: &str) -> Option<Spoils> {
-    // The line may be huge. A search for one character uses `memrchr`, but a search for two decodes
-    // every character.
+    // Split twice, because the line may be huge. A search for one character uses `memrchr`, but a
+    // search for either of two decodes every character.
     for statement in line.rsplit('\n').flat_map(|part| part.rsplit(';')) {
         let mut words = statement.split_whitespace();
         let Some(word) = words.next() else { continue };

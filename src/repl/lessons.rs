@@ -29,7 +29,7 @@ use crate::command::wrap::widest;
 use crate::command::{CommandError, FileAccess, Response, files};
 
 /// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and
-/// the selected index.
+/// the index of lesson `N`. For a file, returns its chapters and no index.
 pub(crate) fn find_lesson(
     name: &str,
     is_trusted: bool,
@@ -45,7 +45,8 @@ pub(crate) fn find_lesson(
     Ok((lessons, Some(number - 1)))
 }
 
-/// Reads the chapters of a file.
+/// Reads the chapters of a file. Unless it `is_trusted`, its commands are
+/// [confined](FileAccess::Confined) to the files that a script may use.
 pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     let name = file_name(path);
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;

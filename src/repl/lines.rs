@@ -26,8 +26,8 @@ pub enum LineSource {
     Text(String),
 }
 
-/// A batch of lines without line endings; empty at the end of input. An `Interrupted` error means
-/// Ctrl-C.
+/// A batch of lines without line endings, as the thread that reads standard input sends it. An
+/// empty batch ends the input. The Ctrl-C handler sends a batch with an `Interrupted` error.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
 /// A line of a script.
@@ -49,7 +49,8 @@ pub struct Script {
     pub access: FileAccess,
     /// A blocking iterator over the lines.
     pub input: ScriptLines,
-    /// A channel that ends the wait for the next line of standard input.
+    /// For standard input, a second sender of the reading thread's channel. The Ctrl-C handler uses
+    /// it to end the wait for the next line.
     pub waker: Option<SyncSender<NextLines>>,
 }
 
@@ -66,10 +67,11 @@ impl Script {
 
     /// Reads the text of `-c`, which is trusted because it comes from the user.
     fn from_text(text: &str) -> Script {
-        let input = lines(Cursor::new(text.to_owned())).map(|line| script_line(line, true));
+        let is_trusted = true;
+        let input = lines(Cursor::new(text.to_owned())).map(nonblocking_line);
         Script {
             name: "-c".to_owned(),
-            access: FileAccess::for_script(None, true),
+            access: FileAccess::for_script(None, is_trusted),
             input: without_byte_order_mark(Box::new(input)),
             waker: None,
         }
@@ -101,7 +103,7 @@ impl Script {
 
         let is_regular = file.metadata().is_ok_and(|metadata| metadata.is_file());
         let input: ScriptLines = if is_regular {
-            Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
+            Box::new(lines(BufReader::new(file)).map(nonblocking_line))
         } else {
             // Reads from a pipe or device may block.
             Box::new(batches(BufReader::with_capacity(BATCH_BYTES, file)).flat_map(script_lines))
@@ -175,11 +177,14 @@ fn without_byte_order_mark(lines: ScriptLines) -> ScriptLines {
 /// Returns the lines of a batch. Only the last one may be followed by a wait.
 fn script_lines(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptLine>> {
     let count = batch.len();
-    (1..).zip(batch).map(move |(number, line)| script_line(line, number < count))
+    (1..)
+        .zip(batch)
+        .map(move |(number, line)| line.map(|bytes| ScriptLine { bytes, has_next: number < count }))
 }
 
-fn script_line(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptLine> {
-    line.map(|bytes| ScriptLine { bytes, has_next })
+/// Wraps a line of `-c` or of a regular file, where reading the next line never blocks.
+fn nonblocking_line(line: io::Result<Vec<u8>>) -> io::Result<ScriptLine> {
+    line.map(|bytes| ScriptLine { bytes, has_next: true })
 }
 
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.

@@ -20,7 +20,8 @@ use crate::command::numbers::{counted, plural};
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
 /// own.
 ///
-/// Recording is slow, so it runs only for `--save`, or if the session `has_page`.
+/// Recording the cluster's events is slow, so it is enabled only for `--save`, or if `has_page`
+/// says that `kvsim ui` shows the session in a browser.
 pub fn simulated(
     options: &SessionOptions,
     mut output: Printer,
@@ -31,7 +32,7 @@ pub fn simulated(
     let target =
         options.save.as_ref().map(|path| SaveTarget::from_flag(path, directory)).transpose()?;
 
-    let records = has_page || target.is_some();
+    let is_recording = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
     let data_dir = match directory {
@@ -42,7 +43,7 @@ pub fn simulated(
         None => None,
     };
     let (simulation, mut report) =
-        Simulation::open(options, data_dir, records, output.interrupt.clone())?;
+        Simulation::open(options, data_dir, is_recording, output.interrupt.clone())?;
     drop(spinner);
 
     let cluster = simulation.cluster();
@@ -71,7 +72,8 @@ pub fn simulated(
     Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
 }
 
-/// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead.
+/// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead,
+/// such as `--nodes 5` and `2 nodes (node1, node2)`.
 fn contradiction(options: &SessionOptions, cluster: &Cluster) -> Option<(String, String)> {
     let names = cluster.members();
     if let Some(nodes) = options.nodes
@@ -104,7 +106,7 @@ fn size(cluster: &Cluster) -> String {
     }
 }
 
-/// Returns the first line of a script:
+/// Returns the line that is printed before the output of a script:
 /// `Simulating 3 nodes in memory (3 replicas, quorum 2, seed 1).`
 fn opening(cluster: &Cluster, report: &OpenReport, directory: Option<&Path>) -> String {
     let ClusterConfig { replicas: replica_count, seed, levels: Levels { read, write }, .. } =
@@ -119,7 +121,7 @@ fn opening(cluster: &Cluster, report: &OpenReport, directory: Option<&Path>) -> 
     if let Some(capacity) = cluster.config().capacity {
         details.push(format!("capacity {}", capacity.rate));
     }
-    details.extend(stored_settings::unusual(cluster.config()));
+    details.extend(stored_settings::non_default(cluster.config()));
     details.push(format!("seed {seed}"));
 
     let place = match directory.map(escape::path) {
@@ -130,7 +132,7 @@ fn opening(cluster: &Cluster, report: &OpenReport, directory: Option<&Path>) -> 
     format!("Simulating {}{place} ({}).", size(cluster), details.join(", "))
 }
 
-/// Returns the first lines of the prompt.
+/// Returns the lines that greet a user at the prompt.
 fn banner(
     cluster: &Cluster,
     names: &[String],
@@ -168,7 +170,7 @@ fn banner(
             format!("To start fresh, {START_FRESH}."),
         ]),
     }
-    let settings = stored_settings::unusual(cluster.config());
+    let settings = stored_settings::non_default(cluster.config());
     if !settings.is_empty() {
         lines.push(format!("Settings: {}", settings.join(", ")));
     }

@@ -24,7 +24,8 @@ pub enum OutputFormat {
     Json,
 }
 
-/// The output of a session: one stream for responses, one for errors and notes.
+/// The output of a session. The response stream, `answers`, gets the results of commands. The notes
+/// stream gets errors and remarks, such as the banner and tips.
 pub struct Printer {
     pub(super) format: OutputFormat,
     pub(super) answers: Box<dyn Write>,
@@ -77,7 +78,7 @@ impl Printer {
 
     /// Returns the style for responses, with the terminal's current width.
     pub(super) fn style(&self) -> TextStyle {
-        fitted(self.answer_style)
+        with_current_width(self.answer_style)
     }
 
     /// Buffers subsequent responses to save system calls, unless they go to a terminal.
@@ -104,7 +105,7 @@ impl Printer {
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
 
-        // The response stream of `dump -` has only the data, so the summary becomes a note.
+        // `dump -` writes its data to the response stream, so its summary goes to the notes stream.
         if let Some(lines) = response.dumped_lines() {
             if self.answer_style.terminal {
                 self.write_answer(escape_fields(lines).as_bytes())?;
@@ -184,9 +185,9 @@ impl Printer {
         }
     }
 
-    /// Prints an unsolicited response as text to the notes stream.
+    /// Prints a response to the notes stream, as text even if the format is JSON.
     pub(super) fn answer_as_note(&mut self, response: &Response) {
-        self.write_note(&text::render(response, fitted(self.note_style)));
+        self.write_note(&text::render(response, with_current_width(self.note_style)));
     }
 
     /// Prints an error to the notes stream.
@@ -200,7 +201,7 @@ impl Printer {
         self.write_note(&self.render_error(command, error, line, self.note_style));
     }
 
-    /// Prints an error that a lesson expects to the response stream.
+    /// Prints an error to the response stream, for a command that a lesson expects to fail.
     pub(super) fn expected_failure(
         &mut self,
         command: Option<&str>,
@@ -218,13 +219,13 @@ impl Printer {
         style: TextStyle,
     ) -> Vec<u8> {
         match self.format {
-            OutputFormat::Text => text::error(error, line, fitted(style)),
+            OutputFormat::Text => text::error(error, line, with_current_width(style)),
             OutputFormat::Json => json::error(name, error, line),
         }
     }
 
-    /// Draws a progress bar on standard error, if that is a terminal. In JSON, a `load` writes an
-    /// object there.
+    /// Draws a progress bar on standard error, if that is a terminal. If the format is JSON, `load`
+    /// instead reports its progress as objects on the notes stream.
     pub(super) fn bar(&mut self, milestone: Milestone) {
         let (done, total, text) = match milestone {
             Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
@@ -283,7 +284,7 @@ impl Printer {
             self.note(note);
         }
 
-        let mut writer = TextWriter::new(fitted(self.note_style));
+        let mut writer = TextWriter::new(with_current_width(self.note_style));
         if let Some(suggestions) = &suggestions {
             for line in suggestions.lines() {
                 writer.line(line);
@@ -304,7 +305,7 @@ impl Printer {
 
     /// Prints a dim line to the notes stream.
     pub(super) fn notice(&mut self, text: &str) {
-        let mut writer = TextWriter::new(fitted(self.note_style));
+        let mut writer = TextWriter::new(with_current_width(self.note_style));
         writer.dim(text);
         self.write_note(&writer.into_bytes());
     }
@@ -339,11 +340,11 @@ pub fn stdout_style() -> TextStyle {
 fn style_of(stream: &(impl RawStream + IsTerminal)) -> TextStyle {
     let terminal = IsTerminal::is_terminal(stream);
     let color = terminal && AutoStream::choice(stream) != ColorChoice::Never;
-    fitted(TextStyle { terminal, color, ..TextStyle::default() })
+    with_current_width(TextStyle { terminal, color, ..TextStyle::default() })
 }
 
 /// Returns `style` with the present width of the terminal, whose window may have been resized.
-fn fitted(style: TextStyle) -> TextStyle {
+fn with_current_width(style: TextStyle) -> TextStyle {
     if !style.terminal {
         return style;
     }
@@ -363,7 +364,7 @@ fn escape_fields(lines: &[u8]) -> String {
     lines.split(|byte| *byte == b'\n').map(escape_line).collect::<Vec<_>>().join("\n")
 }
 
-/// The output buffer and chunk size.
+/// The size of the response buffer, and of the parts in which a terminal gets long output.
 const PART_BYTES: usize = 64 << 10;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! The driver of the prompt: it reads lines from the [editor](super::editor), allows every command,
-//! and asks the user.
+//! The [`Driver`] of the prompt: it reads lines from the [editor](super::editor), allows every
+//! command, and can ask the user for confirmation.
 //!
 //! Enter inside quotes continues on another line. A paste of several lines arrives as one text and
-//! runs line by line. In a pasted transcript, only the commands run. Typed-ahead lines run in
-//! order. Ctrl-C clears the line, and Ctrl-D exits.
+//! runs line by line. In a pasted *transcript*, a copy of a session with its prompts and output,
+//! only the commands run. Typed-ahead lines run in order. Ctrl-C clears the line, and Ctrl-D exits.
 //!
 //! Ctrl-C during a command also discards typed-ahead input: the rest of a paste, and the editor's
 //! and terminal's buffers.
@@ -95,6 +95,7 @@ impl Prompt {
                 Err(ReadlineError::Eof) => return Ok(None),
                 Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                     repl.console.output.note(NOT_UTF8);
+                    // The line may have been a step of a transaction, which then must not commit.
                     repl.lose_input(LostStep::from_line(
                         "a line that is not UTF-8",
                         Some(ErrorCode::Usage),
@@ -109,7 +110,7 @@ impl Prompt {
 }
 
 /// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!`
-/// marks a spoiled one.
+/// marks a transaction that cannot commit, because one of its steps has failed.
 fn prompt(repl: &mut Repl) -> String {
     let prompt = if repl.lesson.is_some() { "lesson> " } else { PROMPT };
     let Some(transactions) = repl.current().transactions() else { return prompt.to_owned() };
@@ -122,25 +123,28 @@ fn prompt(repl: &mut Repl) -> String {
 
 /// Detects output lines in a pasted transcript on terminals without bracketed paste, where lines
 /// arrive one by one.
+///
+/// A transcript begins at a line with a prompt or with `$ kvsim`, and lasts until the next pause.
+/// Within it, every line without a prompt is output.
 #[derive(Default)]
 struct Paste {
-    /// True from a line with a prompt until the next pause.
-    is_open: bool,
+    is_in_transcript: bool,
 }
 
 impl Paste {
     /// Takes the next line, which arrived after a wait of `waited`. Returns true if the line is
     /// output in a transcript, and must not run.
     fn is_output(&mut self, line: &str, waited: Duration) -> bool {
+        // `typed_in` changes the line only to strip a prompt.
         let has_prompt = typed_in(line) != line;
         let is_command = has_prompt || line.starts_with("$ kvsim");
-        // Multi-line input is a bracketed paste, which arrives complete.
-        let is_bracketed = line.contains('\n') && !self.is_open;
+        // Multi-line input is a bracketed paste. It arrives complete, so no output lines follow.
+        let is_bracketed = line.contains('\n') && !self.is_in_transcript;
 
         let begins_transcript = is_command && !is_bracketed;
-        let continues_transcript = self.is_open && waited < PASTE_GAP;
-        self.is_open = begins_transcript || continues_transcript;
-        self.is_open && !has_prompt
+        let continues_transcript = self.is_in_transcript && waited < PASTE_GAP;
+        self.is_in_transcript = begins_transcript || continues_transcript;
+        self.is_in_transcript && !has_prompt
     }
 }
 

@@ -1,5 +1,8 @@
 //! Sessions on real engines: `kvsim client`, `--connect`, and `--engine` with one engine or
 //! several.
+//!
+//! An *engine* is a store such as etcd or Valkey. With several engines, the same script runs on
+//! each in turn, and a table compares their *verdicts*: whether the history was linearizable.
 
 use std::env;
 
@@ -21,7 +24,7 @@ pub(crate) fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    session(options, options.printer(), || connect(url, settings))?.run(options)
+    open_session(options, options.printer(), || connect(url, settings))?.run(options)
 }
 
 /// Removes the keys that an earlier session left on an external cluster.
@@ -84,9 +87,9 @@ fn compare_engines(
             Err(error) => return Err(error),
         };
 
-        // All engines run the same lines, and would save to the same file.
+        // All engines run the same script, so a `save` would otherwise write the same file.
         repl.console.save_prefix = format!("{name}-");
-        // Only the first engine could consume standard input.
+        // Standard input can be read only once, so no engine may load data from it.
         repl.console.has_data_input = false;
 
         let mut batch = Batch::new(options.bail);
@@ -130,7 +133,8 @@ fn run_and_check(
     let script = Script::from_source(&options.input, options.trusts_scripts)?;
     let flow = script::run(repl, script, batch)?;
 
-    // A second check would read all keys again, and count these reads too.
+    // Skip the check if the script has its own verdict. A second check would read all keys again,
+    // and add those reads to the history.
     if flow == Flow::Interrupted || batch.last_verdict.is_some() {
         return Ok(flow);
     }
@@ -138,6 +142,7 @@ fn run_and_check(
     Ok(repl.run_line(b"check --history", batch)?)
 }
 
+/// Starts a cluster of `engine`, or a simulated one for `None`, and opens a session on it.
 fn start(
     engine: Option<EngineKind>,
     settings: &EngineSettings,
@@ -145,14 +150,14 @@ fn start(
     output: Printer,
 ) -> Result<Repl, ReplError> {
     let Some(kind) = engine else { return open::simulated(options, output, false) };
-    session(options, output, || {
+    open_session(options, output, || {
         options.printer().notice(&format!("Starting {}...", kind.name()));
         Ok(EngineCluster::start(kind, settings)?)
     })
 }
 
 /// Opens a session on the cluster that `open` returns, and prints its first lines.
-fn session(
+fn open_session(
     options: &SessionOptions,
     mut output: Printer,
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
@@ -162,10 +167,12 @@ fn session(
         target.check_for_engine()?;
     }
 
+    // This raises the process's limit on open files.
     descriptors_for_connections(WANTED_DESCRIPTORS);
     let mut cluster = open()?;
     cluster.set_interrupt(output.interrupt.flag());
 
+    // External kvsim nodes have their own greeting.
     let is_operator = cluster.is_operator();
     let (opening, notes, suggestions) = match cluster.own_nodes() {
         Some(nodes) if is_operator => {
@@ -173,7 +180,7 @@ fn session(
         }
         _ => (
             engine::opening(&mut cluster),
-            cluster.take_detour().into_iter().collect(),
+            cluster.take_redirect_notice().into_iter().collect(),
             suggestions(&cluster),
         ),
     };
@@ -185,12 +192,13 @@ fn session(
 }
 
 fn suggestions(cluster: &EngineCluster) -> String {
-    let commands = match cluster.directory() {
-        Some(_) => {
-            "put apple red; partition @primary:apple; put apple green --via @last; wait failover; \
-             heal; check"
-        }
-        None => "nodes; clients 4 --for 2s; check",
+    // Suggest faults only on a cluster that kvsim has started.
+    let is_local = cluster.directory().is_some();
+    let commands = if is_local {
+        "put apple red; partition @primary:apple; put apple green --via @last; wait failover; \
+         heal; check"
+    } else {
+        "nodes; clients 4 --for 2s; check"
     };
     format!("Try `{commands}`.\nFor more, run `kvsim guide engines` in your shell.")
 }

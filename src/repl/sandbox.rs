@@ -16,7 +16,8 @@ use super::{LineSource, OutputFormat, Printer, ReplError, SessionOptions, Sessio
 use crate::command::{CommandError, Response};
 use crate::page::svg;
 
-/// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
+/// Runs `kvsim demo`: shows or saves the chapters of the built-in tour, or those of the script
+/// file in `options`.
 ///
 /// `only` selects one chapter, counted from 1. With `pauses`, a terminal prompts between chapters.
 pub(crate) fn demo(
@@ -37,7 +38,7 @@ pub(crate) fn demo(
     let mut console =
         Console::new(Printer::standard(OutputFormat::Text, true), &SessionOptions::default());
     console.interrupt.install(None);
-    // One editor serves all questions, since it may have read the next answer already.
+    // All questions share one editor, because its buffer may already hold the next answer.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
     match lessons::play_demo(chapters, only, options.config.seed, editor.as_mut(), &mut console) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
@@ -60,6 +61,7 @@ pub(crate) fn lesson(
     let Some(name) = name else {
         return print("lesson", &lessons::list_lessons(&BTreeSet::new()), options);
     };
+    // `index` picks one of the built-in lessons. It is `None` for a file, whose chapters all count.
     let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);
@@ -69,10 +71,12 @@ pub(crate) fn lesson(
         return grade(select(chapters, index), name, answer, options);
     }
 
-    // The user's own cluster, to which `leave` returns, is a new one in memory.
+    // Typing `leave` ends the lesson and returns to the session's cluster. Make that a new one in
+    // memory, so that the user's data stays untouched.
     let in_memory =
         SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
-    let mut repl = open::simulated(&in_memory, Printer::silent(), false)?;
+    let has_page = false;
+    let mut repl = open::simulated(&in_memory, Printer::silent(), has_page)?;
     repl.console.set_output(options.printer());
     repl.open_lesson(chapters, index.unwrap_or(0))?;
     repl.run(options)
@@ -86,7 +90,8 @@ fn grade(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
-    let mut lesson = Lesson::open(chapters, 0, false, &mut console)?;
+    let is_recorded = false;
+    let mut lesson = Lesson::open(chapters, 0, is_recorded, &mut console)?;
     if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "`kvsim guide lessons` describes the format";
@@ -106,8 +111,8 @@ fn grade(
     }
 }
 
-/// Saves the seed that `record` runs, for `cargo simulate --save`. The confirmation goes to
-/// standard error.
+/// Saves the run of a campaign's seed, for `cargo simulate --save`. `record` runs the seed and
+/// returns its cluster. The confirmation goes to standard error.
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
     let target = SaveTarget::from_flag(path, None)?;
     let cluster = record().ok_or_else(|| {
@@ -122,7 +127,8 @@ pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Resul
     Ok(())
 }
 
-/// Selects chapter `index` and the chapters it continues, or all chapters if `None`.
+/// Selects chapter `index`, with the earlier chapters that run on the same cluster. Without an
+/// index, selects all chapters.
 fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
     let Some(index) = index else { return chapters };
     let first = lessons::first_on_cluster(&chapters, index);

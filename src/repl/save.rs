@@ -1,4 +1,8 @@
 //! `save FILE` and `--save FILE`. The file extension selects the format.
+//!
+//! A [`SaveTarget`] is created first, so that a bad path fails before any work is done. One of its
+//! `write` methods then saves a session, its script, its history (the operations that clients
+//! saw), or findings (a command's result, such as a benchmark curve).
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -16,10 +20,11 @@ use crate::page::{self, FindingsPage, PageData, svg};
 
 /// A session in every form in which it can be saved.
 pub struct SessionExport {
-    /// One recording for each chapter.
+    /// One recording, or for a script with chapters one per chapter.
     pub recordings: Vec<Recording>,
     /// The script, or the reason why there is none.
     pub script: Result<SavedScript, &'static str>,
+    /// The picture for a .svg file.
     pub svg: String,
 }
 
@@ -34,6 +39,7 @@ pub struct SavedScript {
 pub struct SaveTarget {
     path: PathBuf,
     format: FileFormat,
+    /// True if the file existed, and the user has agreed to overwrite it.
     may_replace: bool,
 }
 
@@ -94,7 +100,7 @@ impl SaveTarget {
         ))
     }
 
-    /// Returns true if the name asks for the history.
+    /// Returns true if the extension selects a format of the history.
     pub fn is_history(&self) -> bool {
         matches!(self.format, FileFormat::Edn | FileFormat::JsonLines)
     }
@@ -109,7 +115,8 @@ impl SaveTarget {
         self.write_text(&script.text, &hint, script.caveats)
     }
 
-    /// Saves the history recorded on `store`, or its verdict if the target is HTML.
+    /// Saves the history that was recorded on the store named `store`. An HTML target gets the
+    /// verdict instead: the result of checking that history.
     pub fn write_history(
         &self,
         recorded: &RecordedHistory,
@@ -196,6 +203,7 @@ impl SaveTarget {
         self.write_text(&text, hint, vec![])
     }
 
+    /// Writes the file durably. The response shows `hint` and `notes` to the user.
     fn write_text(
         &self,
         text: &str,
@@ -218,6 +226,7 @@ impl SaveTarget {
         // The rename would replace a symbolic link itself, and not the file that it points to.
         let path = resolved(&self.path);
         let mut file = temporary_beside(&path)?;
+        // Keep the permissions of a file that is replaced.
         match path.metadata() {
             Ok(old) if old.is_file() => file.as_file().set_permissions(old.permissions())?,
             Ok(_) => return Err(io::Error::other("it is not a regular file")),

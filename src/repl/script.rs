@@ -1,7 +1,8 @@
-//! The driver of scripts: a file, a pipe, the text of `-c`, or the file of `source`.
+//! Runs scripts: a file, a pipe, the text of `-c`, or the file of `source`.
 //!
-//! Scripts are untrusted, so their file access is sandboxed. Errors carry line numbers and
-//! determine the exit code.
+//! Each line runs under a [`LineDriver`], which adds the line number to errors and restricts the
+//! file access of an untrusted script. It passes the results on to an *outer* [`Driver`]: a
+//! [`Batch`] for the top-level script, and for `source` the driver that ran that command.
 
 use std::path::Path;
 use std::{io, mem};
@@ -19,15 +20,16 @@ use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
 
-/// The top-level script, with the failures that determine the exit code.
+/// The driver of the top-level script. It counts the failures that determine the exit code.
 #[derive(Default)]
 pub struct Batch {
     /// True to stop at the first failure.
     pub bail: bool,
     failures: u64,
-    /// The number of those failures that are undecided verdicts.
+    /// How many of the failures are history checks that could neither prove nor refute
+    /// linearizability.
     undecided: u64,
-    /// The latest verdict, cleared by any later command except `save`.
+    /// The verdict of the latest `check --history`, cleared by any later command except `save`.
     pub last_verdict: Option<Verdict>,
 }
 
@@ -57,7 +59,7 @@ impl Batch {
             Ok(_) => {
                 if let Session::Real { cluster, .. } = &mut repl.session {
                     let report = cluster.finish_clients().map(engine::clients_ended);
-                    // The reader may be gone.
+                    // Ignore a write error, because standard output may have been closed.
                     let _ = repl.console.report(report, &mut self);
                 }
             }
@@ -166,8 +168,8 @@ fn run_lines(
             repl.console.output.flush()?;
         }
 
-        // Comments are collected up to the next command, because a paragraph or a question takes
-        // several lines.
+        // Comments become narration in the recording. They are collected up to the next command,
+        // because a paragraph or a question takes several lines.
         let is_comment_or_blank = matches!(text.trim_ascii_start(), [] | [b'#', ..]);
         if is_comment_or_blank && comments.len() + text.len() < MAX_COMMENT_BYTES {
             comments.push_str(&String::from_utf8_lossy(text));
@@ -196,7 +198,8 @@ fn run_lines(
     Ok(Flow::Continue)
 }
 
-/// Records the title, paragraphs and questions in `comments`, ignoring parse errors.
+/// Parses `comments` as a lesson, and adds its title, paragraphs and questions to the session's
+/// recording. Ignores parse errors.
 fn narrate(repl: &mut Repl, comments: &str, access: &FileAccess) {
     let Some(simulation) = repl.current().simulation() else { return };
     let Ok(chapters) = lessons::read(comments, "", access) else { return };
@@ -215,7 +218,9 @@ struct LineDriver<'a> {
     outer: &'a mut dyn Driver,
     access: &'a FileAccess,
     may_reset: bool,
+    /// The line number.
     number: u64,
+    /// True if the next line can be read without blocking.
     has_next: bool,
 }
 

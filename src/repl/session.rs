@@ -22,15 +22,17 @@ use crate::engine::EngineCluster;
 /// The cluster that commands run on.
 pub enum Session {
     Simulated(Box<Simulation>),
+    /// Real processes: kvsim's own nodes, or another engine such as etcd.
     Real {
         cluster: Box<EngineCluster>,
-        /// The node that `@last` names.
+        /// The node that the [role](roles) `@last` names.
         last_faulted: Option<String>,
     },
 }
 
 impl Session {
-    /// Runs a statement. A rejected statement only spoils its transaction, and returns its error.
+    /// Runs a statement. A refused statement does not run: it returns its error, and
+    /// [spoils](super::input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| {
             self.check_not_ambiguous(&parsed.command, text)?;
@@ -63,7 +65,8 @@ impl Session {
         }
     }
 
-    /// Records a statement whose `result` is already known, and returns the result.
+    /// Records a statement whose `result` is already known, and returns the result. If the
+    /// statement was a lost `step`, its transaction is spoiled.
     pub fn answer(
         &mut self,
         typed: Typed,
@@ -142,7 +145,7 @@ impl Session {
         Ok(question)
     }
 
-    /// Returns false for live nodes, where nothing is recorded.
+    /// Returns false on external kvsim nodes, where nothing is recorded.
     pub fn can_save(&self) -> bool {
         match self {
             Session::Simulated(_) => true,

@@ -2,7 +2,12 @@
 //!
 //! The journal is the only record of the past. `back`, `goto`, `redo`, `config vnodes` and the
 //! page's timeline replay a part of it on a new cluster, which then replaces the old one. `save`
-//! writes it as a [`script`], or replays it on a scratch cluster that records.
+//! writes it as a [`script`], or replays it on a scratch cluster to get a *recording*: the events
+//! that the browser page plays back.
+//!
+//! [`Simulation::run`] turns each command into an [`Entry`]. The [`Player`] runs the entry on the
+//! cluster, and the journal keeps it. The entry's [`Action`] tells a replay what to do, which is
+//! not always to run the command again. In those cases the entry keeps the original response.
 //!
 //! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`,
 //! `tests/integration/fuzzing/sessions.rs` and `tests/integration/fuzzing/model.rs`.
@@ -55,23 +60,23 @@ pub struct Simulation {
     initial_config: ClusterConfig,
     /// The members at that time, if they were recovered from a data directory.
     recovered_members: Vec<Member>,
-    /// The configuration that the flags give a new cluster.
+    /// The configuration from the flags alone, without a data directory's settings. For `reset`.
     fresh_config: ClusterConfig,
     directory: Option<DataDir>,
     interrupt: CtrlC,
-    /// The `advance` that grows while the page lets time run.
+    /// The unfinished `advance` entry while the page lets time run: see [`Simulation::run_time`].
     running_advance: Option<Entry>,
     /// The title of the recording.
     pub title: String,
 }
 
 impl Simulation {
-    /// Opens a cluster in a directory or in memory. If `records` is set, the recording is kept up
-    /// to date.
+    /// Opens a cluster in a directory or in memory. If `is_recording`, the cluster records as it
+    /// runs, so that `save` needs no replay.
     pub fn open(
         options: &SessionOptions,
         directory: Option<DataDir>,
-        records: bool,
+        is_recording: bool,
         interrupt: CtrlC,
     ) -> Result<(Simulation, OpenReport), Error> {
         let fresh_config = ClusterConfig {
@@ -89,7 +94,7 @@ impl Simulation {
         }
 
         let (player, mut opened) =
-            Player::open(config, options.test_options.clone(), backing, records, &interrupt)?;
+            Player::open(config, options.test_options.clone(), backing, is_recording, &interrupt)?;
         opened.notes.extend(warning);
 
         // A replay must begin with the cluster as it opened, which may differ from the flags.
@@ -122,7 +127,7 @@ impl Simulation {
         &self.player.cluster
     }
 
-    /// Returns the cluster for inspection. A change would be missing from the journal.
+    /// Returns the cluster for inspection. Do not change it: the journal would miss the change.
     pub fn backend(&mut self) -> &mut Cluster {
         &mut self.player.cluster
     }
@@ -131,7 +136,7 @@ impl Simulation {
         self.directory.as_ref().map(|directory| &*directory.path)
     }
 
-    /// Returns the commands that led to the current state, newest first.
+    /// Returns the commands that led to the current state, newest first, without inspections.
     pub fn commands(&self) -> impl Iterator<Item = &Command> {
         self.journal.past().rev().filter_map(|entry| match &entry.action {
             Action::Execute(command, _) if entry.outcome.impact > Impact::None => Some(command),
@@ -160,7 +165,8 @@ impl Simulation {
             Command::Time(TimeCommand::GoTo { time }) if time < now => {
                 self.go_back_to(time, progress)
             }
-            // Repeating a `goto` must not discard what it has undone.
+            // A `goto` to the present must not count as a change, which would discard the commands
+            // that an earlier `goto` has undone.
             Command::Time(TimeCommand::GoTo { time }) if time == now => {
                 let in_flight = self.cluster().inspect().requests_in_flight();
                 Ok(Response::Advanced {
@@ -179,6 +185,7 @@ impl Simulation {
             _ => return self.apply(typed, parsed, progress),
         };
 
+        // Tell the user if the travel has left their transaction.
         if let Ok(Response::Travelled { notes, .. }) = &mut result
             && let Some(name) = old_transaction
             && self.cluster().transactions().current() != Some(&name)
@@ -186,7 +193,8 @@ impl Simulation {
             notes.push(format!("you are no longer in {name}"));
         }
 
-        // A replay must not travel again, so the entry keeps only the result and a new ring.
+        // A replay must not run these commands again. Their entry keeps only the response, and for
+        // `config vnodes` the new setting.
         let action = match result {
             Ok(Response::Replayed { .. }) => Action::SetVnodes(self.player.ring().vnodes),
             _ => Action::Nothing,
@@ -195,7 +203,7 @@ impl Simulation {
         result
     }
 
-    /// Executes a command on the cluster.
+    /// Executes a command on the present cluster, and adds it to the journal.
     fn apply(
         &mut self,
         typed: Typed,
@@ -205,23 +213,25 @@ impl Simulation {
         let opens_file = parsed.opens_file();
         let ParsedCommand { command, effect, .. } = parsed;
 
-        // Run the command, and keep a copy of the input that it reads.
+        // Run the command. If it reads a file or a pipe, keep a copy of that input for replays.
         let mut entry = Entry::new(typed, Action::Nothing);
-        let hash = self.cluster().inspect().event_hash();
+        let hash_before = self.cluster().inspect().event_hash();
         let mut on_progress = |milestone| progress.show(milestone);
         let open_input = |path: &Path| self.journal.inputs.open(path);
         let result =
             self.player.play_command(&mut entry, &command, effect, &open_input, &mut on_progress);
         let input = self.journal.inputs.finish();
-        let has_played = self.cluster().inspect().event_hash() != hash
-            || entry.outcome.ended != entry.outcome.began;
+        let has_run_events = self.cluster().inspect().event_hash() != hash_before;
+        let has_taken_time = entry.outcome.ended != entry.outcome.began;
 
-        // Choose the action that replays the command. One that never started is not replayed,
-        // because its file error or Ctrl-C may not recur.
+        // Choose the action that replays the command.
         if let Err(error) = &result
-            && !has_played
+            && !has_run_events
+            && !has_taken_time
             && never_started(error, &entry, effect, opens_file)
         {
+            // A replay would not meet the same Ctrl-C or file error, so it must skip the command.
+            // It only repeats the harm that the failure did to a transaction.
             entry.action = match LostStep::from_command(&command, entry.text(), error) {
                 Some(step) => Action::Spoil(step),
                 None => Action::Nothing,
@@ -242,7 +252,8 @@ impl Simulation {
         result
     }
 
-    /// Adds a note if a command fails because an earlier session has added or removed its node.
+    /// Adds a note if a command may have failed because the nodes come from an earlier session, as
+    /// when `addnode node4` finds that node4 exists.
     fn explain_restored_nodes(&mut self, result: &CommandResult) {
         let Some(directory) = &self.directory else { return };
         if directory.is_new() {
@@ -267,6 +278,9 @@ impl Simulation {
     }
 
     /// Journals a statement that was handled or rejected without reaching the cluster.
+    ///
+    /// `step` is given if the statement failed and may belong to a transaction. That *spoils* the
+    /// transaction, so that it cannot commit without the statement.
     pub fn add_answered(
         &mut self,
         typed: Typed,
@@ -289,6 +303,7 @@ impl Simulation {
         });
     }
 
+    /// Takes the notes, and the results of background work, that have not been shown yet.
     pub fn take_reports(&mut self) -> Vec<Report> {
         mem::take(&mut self.player.reports)
     }
@@ -310,6 +325,7 @@ impl Simulation {
         cluster.records().amend_narration(narration::command(entry.text()));
         self.running_advance = Some(entry);
 
+        // If background work has finished, close the entry so that the reports come after it.
         let ended = self.player.take_ended();
         if !ended.is_empty() {
             self.stop_time();
@@ -320,10 +336,12 @@ impl Simulation {
     /// Starts the entry that [`Simulation::run_time`] extends.
     fn begin_advance(&mut self) -> Entry {
         self.discard_undone();
+        // The response is empty, and `run_time` fills in the text and the action.
         let mut entry =
             Entry { answer: Some(Rc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
         entry.outcome.impact = Impact::Change;
-        self.player.begin(&mut entry, false);
+        let may_stop = false;
+        self.player.begin(&mut entry, may_stop);
         entry
     }
 
@@ -352,13 +370,13 @@ impl Simulation {
         }
     }
 
-    /// Returns the session in every form. Without a live recording, this replays it on a scratch
-    /// cluster.
+    /// Returns the session as a recording, a script and a picture. Without a live recording, this
+    /// replays the session on a scratch cluster.
     pub fn export(&mut self, progress: &mut dyn Progress) -> Result<SessionExport, CommandError> {
         let scratch = if self.cluster().inspect().is_recording() {
             None
         } else {
-            Some(self.record(progress).map_err(cannot_save)?)
+            Some(self.replay_for_recording(progress).map_err(cannot_save)?)
         };
 
         let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
@@ -382,12 +400,12 @@ impl Simulation {
         self.player.cluster.session().sync_host()
     }
 
-    /// Applies the sync policy to the directory's timer, and returns the error of a background
-    /// sync.
+    /// Turns the directory's periodic fsync on or off to match the sync policy, and returns the
+    /// error if such an fsync has failed.
     pub fn poll_sync_timer(&mut self) -> Result<(), Error> {
         let Some(DataDir { disk, .. }) = &self.directory else { return Ok(()) };
         disk.set_timer(self.cluster().config().sync != SyncPolicy::Never);
-        // The file's next sync returns the error, and stops its node.
+        // The timer only says that it failed. Syncing again yields the error, and stops the node.
         if disk.take_timer_failure() { self.sync() } else { Ok(()) }
     }
 
@@ -434,10 +452,10 @@ impl Simulation {
         // A new cluster is the replay of no entries.
         let config = self.fresh_config.clone();
         let options = self.player.cluster.world_view().test_options;
-        let records = self.cluster().inspect().is_recording();
+        let is_recording = self.cluster().inspect().is_recording();
         let interrupt = &self.interrupt;
         let build =
-            |backing| replay(config, options, backing, records, &mut [], interrupt, progress);
+            |backing| replay(config, options, backing, is_recording, &mut [], interrupt, progress);
         let result = match &mut self.directory {
             Some(directory) => directory.reset(&self.player.cluster.members(), build),
             None => build(Backing::Memory),
@@ -450,8 +468,8 @@ impl Simulation {
         Ok(Response::Reset { nodes: self.cluster().members() })
     }
 
-    /// Replays `past` on a new cluster and moves the cursor. On error, the old cluster and journal
-    /// remain.
+    /// Replaces the cluster with a replay of `past`, and moves the journal to `cursor`. On error,
+    /// the old cluster and journal remain.
     fn rebuild(
         &mut self,
         config: ClusterConfig,
@@ -459,18 +477,26 @@ impl Simulation {
         mut past: Vec<Entry>,
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
-        let records = self.cluster().inspect().is_recording();
+        let is_recording = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
         let interrupt = &self.interrupt;
         self.player = match &mut self.directory {
             None => {
-                replay(config, options, Backing::Memory, records, &mut past, interrupt, progress)?
+                let backing = Backing::Memory;
+                replay(config, options, backing, is_recording, &mut past, interrupt, progress)?
             }
             Some(directory) => {
                 let disk = Arc::clone(&directory.disk);
                 directory.rebuild(&self.player.cluster.members(), interrupt, |backing| {
-                    let player =
-                        replay(config, options, backing, records, &mut past, interrupt, progress)?;
+                    let player = replay(
+                        config,
+                        options,
+                        backing,
+                        is_recording,
+                        &mut past,
+                        interrupt,
+                        progress,
+                    )?;
                     store_settings(&*disk, &past)?;
                     Ok(player)
                 })?
@@ -481,14 +507,16 @@ impl Simulation {
     }
 
     /// Replays the session in memory with recording enabled.
-    fn record(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
+    fn replay_for_recording(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
         let mut past = self.past()?;
         let backing = match &self.directory {
             Some(directory) => directory.scratch_copy(&self.interrupt)?,
             None => Backing::Memory,
         };
         let options = self.player.cluster.world_view().test_options;
-        replay(self.config_for(&past), options, backing, true, &mut past, &self.interrupt, progress)
+        let config = self.config_for(&past);
+        let is_recording = true;
+        replay(config, options, backing, is_recording, &mut past, &self.interrupt, progress)
     }
 
     /// Stores a changed setting in the data directory, and says how long it lasts.
@@ -510,7 +538,8 @@ impl Simulation {
         });
     }
 
-    /// Captures a result that replay will not reproduce.
+    /// Returns `result` in the form that a recording shows, for an entry whose replay will not
+    /// produce that result again.
     fn capture(&self, result: &CommandResult) -> Option<Rc<Narration>> {
         Some(Rc::new(Narration::from_result(result, self.cluster())))
     }
@@ -555,6 +584,8 @@ impl Simulation {
 /// The caller has checked that no event ran and no time passed.
 fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file: bool) -> bool {
     if let CommandError::Stopped { .. } = error {
+        // If the entry notes where Ctrl-C struck, a replay can run the command and stop it there
+        // too. An inspection has no effect to repeat.
         return entry.stop.is_none() || effect == Effect::Looks;
     }
     opens_file

@@ -1,7 +1,9 @@
-//! A copy-on-write snapshot of the files with which a session began.
+//! A copy-on-write snapshot of the files with which a session began. A replay, as for `back`, runs
+//! the session's commands again on these files.
 //!
 //! Most sessions only append to the WALs, so the size of a file is enough to find its old content.
-//! A file is copied just before it loses that content or its name, or when a replay needs it.
+//! A file is copied to a temporary [`Spool`] just before it loses that content or its name, or when
+//! a replay needs it.
 //!
 //! A failed copy makes the snapshot unusable, but never fails the change that caused it. Changes by
 //! other programs are not seen in time, so the snapshot does not undo them.
@@ -57,7 +59,8 @@ impl Snapshot {
         self.in_place.is_empty() && self.copies.is_empty() && self.error.is_none()
     }
 
-    /// Copies the file at `path`, or the files below it.
+    /// Copies the file at `path`, or the files below it. Call this before creating, renaming or
+    /// removing `path`.
     pub fn preserve(&mut self, path: &str) {
         self.copy_where(|name, _| name == path || is_inside(name, path));
     }
@@ -67,9 +70,9 @@ impl Snapshot {
         self.copy_where(|name, size| name == path && new_size < size);
     }
 
-    /// Returns the original content of every file.
+    /// Copies all remaining files, and returns the original content of every file.
     pub fn files(&mut self) -> Result<BTreeMap<String, SpoolReader>, SnapshotError> {
-        self.copy_where(|_, _| true);
+        self.copy_where(|_name, _size| true);
         match &self.error {
             Some(error) => Err(error.clone()),
             None => Ok(self.copies.clone()),
@@ -86,11 +89,12 @@ impl Snapshot {
         }
     }
 
+    /// Copies the files that are still in place, and whose name and original size pass `is_due`.
     fn copy_where(&mut self, is_due: impl Fn(&str, u64) -> bool) {
         let due: Vec<_> = self.in_place.extract_if(.., |name, size| is_due(name, *size)).collect();
         for (name, size) in due {
             if let Err(error) = self.copy(name, size) {
-                // Free the space, because the data directory may be on the same disk.
+                // Drop all copies, because the data directory may need their disk space.
                 self.clear();
                 self.error = Some(error);
                 return;

@@ -48,8 +48,8 @@ pub(crate) fn run_curve(
         }
     };
 
-    // Both are tried before either error is returned, so that one failure does not lose the
-    // findings.
+    // Try to save and to print before returning either error, so that one failure does not lose the
+    // measurements.
     let saved = target.map(|target| target.write_findings(&command, &findings));
     let response = Response::Findings(Box::new(findings));
     let printed = output.answer("benchmark", &response);

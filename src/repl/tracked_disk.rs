@@ -1,5 +1,8 @@
-//! A session's real disk. It fsyncs files on a wall-clock timer, closes them while a replay
-//! replaces them, and lets the [`Snapshot`] copy them before their original content is lost.
+//! A session's real disk. It adds a wall-clock fsync timer, and support for replays.
+//!
+//! A *replay* rebuilds the cluster by running the session's commands again on its initial files.
+//! So this disk lets the [`Snapshot`] copy a file before its initial content is lost, and can close
+//! all files while the replay replaces them.
 //!
 //! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands
 //! still while the session blocks on input or output, or only inspects the cluster. A background
@@ -101,6 +104,7 @@ impl TrackedDisk {
         lock(&self.shared.error).clone()
     }
 
+    /// Sets the [error](Self::error), and returns the previous one.
     pub fn replace_error(&self, error: Option<String>) -> Option<String> {
         std::mem::replace(&mut lock(&self.shared.error), error)
     }
@@ -135,7 +139,7 @@ impl TrackedDisk {
         Ok(())
     }
 
-    /// Runs one round of the timer. An error is kept for the file's next fsync.
+    /// Fsyncs the dirty files, if the timer is on. An error is kept for the file's next fsync.
     fn sync_dirty_files(&self) {
         if !self.is_timer_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
             return;
@@ -187,7 +191,8 @@ impl DiskState {
 
 impl Disk for TrackedDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        // If another program has removed the original, the new file must not be mistaken for it.
+        // An initial file of this name may have been removed by another program. The snapshot must
+        // not mistake the new file for it.
         self.snapshot().preserve(name);
         Ok(self.track(name, self.shared.record_error(self.inner.create(name))?))
     }

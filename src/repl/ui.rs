@@ -42,7 +42,8 @@ pub(crate) fn run_ui(
         options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
         options.input = LineSource::Text(OPENING.to_owned());
     }
-    let mut repl = super::open::simulated(&options, options.printer(), true)?;
+    let has_page = true;
+    let mut repl = super::open::simulated(&options, options.printer(), has_page)?;
     let served = serve(&mut repl, &options.input, port, opens_browser);
     repl.console.set_output(options.printer());
     repl.end(served.map(|()| SessionStatus::Done))
@@ -158,10 +159,11 @@ impl LivePage {
 
 /// Runs the file that the session starts with.
 fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
-    // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read
-    // only once.
+    // A script with questions, exercises or several chapters becomes a lesson. Only a regular file
+    // is checked for that, because a pipe can be read only once.
     if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
-        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, 0)?;
+        let first_chapter = 0;
+        repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, first_chapter)?;
     } else {
         let script = Script::open(path, repl.trusts_scripts)?;
         script::run(repl, script, &mut Batch::default())?;
@@ -169,10 +171,10 @@ fn run_file(repl: &mut Repl, path: &Path) -> Result<(), ReplError> {
     Ok(())
 }
 
-/// The page as a driver, with the state of its controls.
+/// The state of the page's controls. It is also the [`Driver`] of the commands from the page.
 #[derive(Default)]
 struct Panel {
-    /// Virtual seconds per real second.
+    /// Virtual seconds per real second, or 0 while time is paused.
     speed: f64,
     /// The message that the page shows about the last input.
     notice: Option<String>,
@@ -240,20 +242,25 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
 /// Handles an input of the page.
 fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
     repl.console.interrupt.set(false);
-    // Lessons must check every change, so their slider sends a command instead.
+    // The sliders replay the session on another ring, but not with a data directory. Nor in a
+    // lesson, which must check every change: there the slider sends a command instead.
     let can_replay = repl.lesson.is_none() && !repl.session.keeps_data();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    // End the `advance` that the ticks have been extending, so that the journal has it.
     simulation.stop_time();
 
     match input {
         PageInput::Speed(speed) => panel.speed = speed,
         PageInput::Line { line, refused } => {
+            // Earlier lines never reached the session. If they were steps of a transaction, that
+            // transaction must not commit.
             if let Some(refused) = refused {
                 repl.lose_input(LostStep::from_line(&refused.text, Some(refused.code)));
             }
             run_line(repl, &line, panel)?;
         }
-        // Discarding persisted writes requires the explicit "Continue from here" button.
+        // The user has entered a line at a past moment. Running it would discard the later writes
+        // in the data directory, which requires the explicit "Continue from here" button.
         PageInput::Continue(PastMoment { line: Some(_), .. })
             if simulation.data_dir().is_some() =>
         {
@@ -303,11 +310,11 @@ fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
     // The line may have opened or left a lesson, so look the simulation up again.
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let can_redo = simulation.can_redo();
-    // Pause, because advancing time would discard the redo history.
+    // Pause after a step back in time, because advancing time would discard the undone commands.
     if simulation.cluster().now() < time_before || can_redo {
         panel.speed = 0.0;
     }
-    // Keep the notice while its redo button still works.
+    // Keep the old notice while the page's Undo still works, unless there is a new notice.
     if could_redo && can_redo && panel.notice.is_none() {
         panel.notice = old_notice;
     }

@@ -8,15 +8,17 @@
 //!   stored as it is.
 //! - `DELETE /kv/KEY?consistency=one&timeout=1s`: 200 `{"existed":true,"version":..}`.
 //! - `GET /status`, `/ring`, `/members`: 200 with JSON.
-//! - `GET /`, `/updates`: the page for a browser; the present state, as one server-sent event.
-//! - `POST /layer`: a drawing for that page; the body is its name.
+//! - `GET /`: the page for a browser.
+//! - `GET /updates`: the present state for that page, as one server-sent event.
+//! - `POST /layer`: one SVG layer of that page's ring; the request body names the layer.
 //! - `GET /healthz`: 200 `ok`, or 503.
 //! - `GET /metrics`: 200, for Prometheus.
 //! - `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true`: 200 with JSON.
-//! - `GET /keys?after=KEY&limit=N`: 200 with JSON: a page of the node's own table.
-//! - `POST /repair`: 200 with JSON; 503 with the same and an error, if it has left nodes out.
+//! - `GET /keys?after=KEY&limit=N`: 200 with JSON: a page of the keys that this node stores.
+//! - `POST /repair`: 200 with a JSON report; 503 with the report and an error, if the repair has
+//!   left nodes out.
 //! - `POST /clear`: 200 with JSON.
-//! - `POST /peer/frames`, `POST /peer/join`: 204, 200: from nodes alone.
+//! - `POST /peer/frames`, `POST /peer/join`: 204 and 200. Only for *peers*, the other nodes.
 //!
 //! The key is everything after `/kv/`, including slashes, with `%XX` for any byte. Errors have the
 //! same JSON as at the prompt, and HTTP protocol errors have the code `KV-E401`. If a request head
@@ -33,14 +35,15 @@
 //! that breaks a rule is closed after the response.
 //!
 //! A write or an admin command does not start if its client has closed or half-closed the
-//! connection.
+//! connection, because the client may have given up on it.
 //!
 //! Large request and response bodies share [`HttpLimits::memory`]. If a body does not fit, the
 //! request gets 503 and has no effect.
 //!
-//! A web page can make a browser send requests here, but cannot forge `Host`, `Origin` or
-//! `Sec-Fetch-Site`. `Host` must name this machine, and the other two must be same-origin, except
-//! for a link to `/`. For browsers that send neither, responses forbid cross-origin embedding.
+//! Any website can make a browser send requests here, but it cannot forge `Host`, `Origin` or
+//! `Sec-Fetch-Site`. So `Host` must name this machine, and the other two must be same-origin,
+//! except for a link to `/`. Some browsers send neither of those two, so responses also forbid
+//! cross-origin embedding.
 //!
 //! # Caveats
 //!
@@ -130,7 +133,8 @@ impl Default for HttpLimits {
 impl HttpLimits {
     /// Scales the connection limits down to fit the available file descriptors.
     pub(super) fn within_system(self) -> HttpLimits {
-        // Each connection has two handles, and a request that goes on to the leader takes a third.
+        // A connection takes up to three descriptors: its socket, a duplicate for the node's
+        // thread, and a connection to the leader if the request is forwarded.
         let wanted = 3 * (self.connections + self.peer_connections) + self.turned_away;
         let available = descriptors_for_connections(wanted);
         let share = |count: usize| (count * available / wanted).max(1);
@@ -213,13 +217,15 @@ impl HttpServer {
                 continue;
             };
 
+            // Within the client limit, serve the connection whoever it is from.
             if clients.len() < self.limits.connections {
                 clients.spawn(connection::serve(self.clone(), stream, None, is_stopping.clone()));
                 continue;
             }
 
-            // The client limit is reached, but this connection may be from a peer.
-            if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
+            // The client limit is reached, but on a node this connection may be from a peer.
+            let is_node = self.identity.is_some();
+            if is_node && reserve.make_room(self.limits.peer_connections).await {
                 reserve.spawn(|is_peer| {
                     connection::serve(self.clone(), stream, Some(is_peer), is_stopping.clone())
                 });
@@ -240,7 +246,7 @@ impl HttpServer {
             while clients.join_next().await.is_some() {}
             while reserve.tasks.join_next().await.is_some() {}
         };
-        // Dropping the set cuts off the requests that are still running.
+        // After the timeout, dropping the `JoinSet`s aborts the requests that are still running.
         _ = tokio::time::timeout(self.limits.finish, all_ended).await;
         Ok(())
     }
@@ -257,7 +263,7 @@ struct PeerReserve {
 }
 
 impl PeerReserve {
-    /// Makes room for a connection. Returns false if nodes hold all `limit` connections.
+    /// Makes room for a connection. Returns false if known peers hold all `limit` connections.
     async fn make_room(&mut self, limit: usize) -> bool {
         // Peers send immediately, so let new connections identify themselves before evicting one.
         tokio::task::yield_now().await;
@@ -300,8 +306,8 @@ const DEFAULT_MEMORY: usize = 256 << 20;
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
-/// The headers of every response. Without them, a page could tell from a script tag or a frame
-/// whether a key exists.
+/// The headers of every response. Without them, another website could load a key's URL in a script
+/// tag or a frame, and so learn whether the key exists.
 const ISOLATION_HEADERS: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
     ("cross-origin-opener-policy", "same-origin"),

@@ -127,7 +127,9 @@ impl NodeSettings {
 /// The state that the signal handler shares with the main thread.
 #[derive(Default)]
 struct ProcessState {
+    /// False during startup, when a signal ends the process at once.
     is_serving: AtomicBool,
+    /// Set by a signal after startup. `serve` then stops the event loop gracefully.
     must_stop: AtomicBool,
 }
 
@@ -147,14 +149,17 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let state = Arc::new(ProcessState::default());
     runtime.spawn(stop_on_signal(termination, Arc::clone(&state)));
 
-    let mut exit = serve(settings, &runtime, &state, false)?;
-    while exit == NodeExit::JoinAborted {
+    let mut rejoins = false;
+    loop {
+        let exit = serve(settings, &runtime, &state, rejoins)?;
+        if exit != NodeExit::JoinAborted {
+            log_exit(exit, settings);
+            return Ok(());
+        }
         state.is_serving.store(false, Ordering::SeqCst);
         warn!("retrying the join, because a node did not respond in time");
-        exit = serve(settings, &runtime, &state, true)?;
+        rejoins = true;
     }
-    log_exit(exit, settings);
-    Ok(())
 }
 
 /// Waits for a signal, then asks the node to stop. Exits the process if the node is still starting.
@@ -185,7 +190,8 @@ fn log_exit(exit: NodeExit, settings: &NodeSettings) {
     }
 }
 
-/// Starts the node and serves until it exits. If it `rejoins`, the ID in its WAL is obsolete.
+/// Starts the node and serves until it exits. A node `rejoins` after the cluster has aborted its
+/// join, and then ignores the ID in its WAL.
 fn serve(
     settings: &NodeSettings,
     runtime: &Runtime,
@@ -229,6 +235,8 @@ fn serve(
         .name("node".to_owned())
         .spawn(|| event_loop.run())
         .map_err(port_error)?;
+
+    // Ask the `--join` node for the peers' addresses in the background, because it may be down now.
     if let Some(contact) = settings.flags.join.clone() {
         let node = handle.clone();
         thread::Builder::new()

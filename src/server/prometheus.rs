@@ -2,8 +2,14 @@
 
 use kvsim_sim::api::OperationMetrics;
 
-/// Returns a family of samples, each with its labels in braces. A name that ends in `_total` is a
-/// counter.
+/// Returns a metric with several samples. A `name` that ends in `_total` is a counter, and any
+/// other a gauge. For the name `requests_total` and the sample `({op="get"}, 3)`:
+///
+/// ```text
+/// # HELP kvsim_requests_total <help>
+/// # TYPE kvsim_requests_total counter
+/// kvsim_requests_total{op="get"} 3
+/// ```
 pub(super) fn family(
     name: &str,
     help: &str,
@@ -11,8 +17,8 @@ pub(super) fn family(
 ) -> String {
     let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
     let mut text = format!("# HELP kvsim_{name} {help}\n# TYPE kvsim_{name} {kind}\n");
-    for (selector, value) in samples {
-        text += &format!("kvsim_{name}{} {value}\n", selector.as_ref());
+    for (labels, value) in samples {
+        text += &format!("kvsim_{name}{} {value}\n", labels.as_ref());
     }
     text
 }

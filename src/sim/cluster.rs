@@ -193,8 +193,8 @@ impl Cluster {
             data_dir::create(&mut cluster)?;
         } else {
             data_dir::recover(&mut cluster, &names, &mut report)?;
-            // Save the markers now, so that an older copy is recognised as stale even if this
-            // session is killed.
+            // Save how far each WAL is synced. The next start can then recognise an older copy of a
+            // WAL, even if this session is killed.
             cluster.world.save_marks();
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
@@ -259,6 +259,7 @@ impl Cluster {
         {
             self.world.lose_message(envelope, *number, LossCause::Cut, &mut self.observers);
         } else if self.world.faults.delays(&event) {
+            // The event's node is paused.
             self.world.defer(event, &mut self.observers);
         } else {
             self.play(event);
@@ -337,7 +338,8 @@ impl Cluster {
 
     /// Checks every invariant against the current state. `kvsim guide testing` lists them.
     pub fn check(&mut self) -> CheckReport {
-        session::check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true)
+        let mut should_continue = |_percent| true;
+        session::check_state(&self.world, &self.changes, &mut self.observers, &mut should_continue)
             .expect("only the callback can stop a check")
     }
 

@@ -8,11 +8,12 @@ use kvsim_core::types::Duration;
 use crate::command::files::{self, InputFile, OpenFn, UTF_16_MARKS};
 use crate::command::response::LoadReport;
 
-/// A reader of one format.
+/// Reads the records of one file format from an [`Input`]. A record may span several lines.
 pub trait Records {
     /// Returns the next record with the line on which it begins, or `None` at the end of the file.
     fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem>;
 
+    /// Returns the input, which knows how much of the file has been read.
     fn input(&self) -> &Input;
 
     /// Adds notes on how the file was parsed.
@@ -62,8 +63,8 @@ impl Input {
         self.line.clear();
         // Without a limit, a file without line ends would be read into memory whole.
         let mut limited = self.reader.by_ref().take(self.max_line as u64 + 1);
-        let size = limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))?;
-        if size == 0 {
+        let read = limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))?;
+        if read == 0 {
             return Ok(false);
         }
         self.bytes_read += self.line.len() as u64;
@@ -100,11 +101,13 @@ pub fn is_utf_16(line: &[u8]) -> bool {
         return true;
     }
 
-    // In UTF-16, a key, a tab and a line feed take at least five bytes.
+    // UTF-16 pairs each ASCII character with a zero. The shortest record is a one-letter key and a
+    // tab, of two bytes each, and the byte `\n` at which the line was cut.
     let has_zeros_from = |start: usize| line.iter().skip(start).step_by(2).all(|byte| *byte == 0);
     line.len() >= 5 && (has_zeros_from(0) || has_zeros_from(1))
 }
 
+/// The first bytes of a ZIP archive.
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
 pub const TOO_LONG: &str = "is too long for a key and a value";
 pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load it again";

@@ -1,8 +1,9 @@
 //! kvsim's native format: one `key<TAB>value` per line. It supports binary data and TTLs.
 //!
-//! The value is everything after the first tab, byte for byte. A line ends with `\n`.
+//! On such a *plain* line, the value is everything after the first tab, byte for byte. A line ends
+//! with `\n`.
 //!
-//! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is
+//! A key with a tab or a line end, or a value with a line end, does not fit on a plain line. It is
 //! written as `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab,
 //! because no key is empty.
 //!
@@ -42,7 +43,7 @@ pub struct LineReader {
 #[derive(Default)]
 struct Quirks {
     /// True if the first line has a byte order mark or ends in CRLF.
-    is_cleaned: bool,
+    is_from_windows: bool,
     /// True if the first line ends in CRLF, so that CRLF is stripped from every line.
     uses_crlf: bool,
     /// True if the file begins with [`EXACT`].
@@ -78,7 +79,7 @@ impl Records for LineReader {
             }
             quirks.has_header = text == b"key\tvalue\n";
             quirks.uses_crlf = text.ends_with(b"\r\n");
-            quirks.is_cleaned = quirks.uses_crlf || text.starts_with(BYTE_ORDER_MARK);
+            quirks.is_from_windows = quirks.uses_crlf || text.starts_with(BYTE_ORDER_MARK);
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
 
@@ -92,7 +93,8 @@ impl Records for LineReader {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
         }
 
-        // A plain line is stored verbatim, so count the bytes that the user may not expect.
+        // A plain line is stored verbatim, even with a final CR or with quotes. Count such lines,
+        // so that the report can warn about them.
         let is_plain = !text.starts_with(b"\t");
         if is_plain && !quirks.is_exact {
             if text.ends_with(b"\r\n") || text.ends_with(b"\r") {
@@ -120,7 +122,7 @@ impl Records for LineReader {
     }
 
     fn describe(&self, report: &mut LoadReport) {
-        report.is_cleaned = self.quirks.is_cleaned;
+        report.is_cleaned = self.quirks.is_from_windows;
         report.kept_returns = self.quirks.kept_returns;
         if self.quirks.has_header {
             report
@@ -211,9 +213,10 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
 pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
     let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
-    let has_mark =
+    // At the start of a file, `load` would strip these bytes or reject the file.
+    let looks_like_other_format =
         plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
-    if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !has_mark {
+    if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !looks_like_other_format {
         return plain;
     }
 
@@ -225,7 +228,8 @@ pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }
 
-/// Detects CR-only line endings: a CR at the end of the file, or before a later tab.
+/// Returns true if the file seems to end its lines with CR alone. Such a file arrives as a single
+/// `line`, which ends in a CR, or has a CR and then the next record's tab: `a\t1\rb\t2`.
 fn has_lone_return(line: &[u8]) -> bool {
     line.ends_with(b"\r")
         || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')

@@ -1,5 +1,6 @@
-//! Pipelines the puts of `fill` and `load` on a simulated cluster, and batches them on a real
-//! store.
+//! Overlaps the puts of `fill` and `load`. A simulated cluster keeps a *window* of puts in flight,
+//! and a real store gets them in batches. Call [`PutWindow::put`] for each put, then
+//! [`PutWindow::finish`].
 //!
 //! Sequential puts would take 15 minutes of virtual time for a million keys. Each put would need
 //! its own commit on every replica, and the real disk would need an fsync for every 100 ms of that
@@ -13,11 +14,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{CommandBackend, Hints};
 
-/// The puts in flight. They count as acknowledged in the order in which they were started.
+/// The pending puts. They count as acknowledged in the order in which they were started.
 pub(super) struct PutWindow<B: Backend> {
-    /// The oldest first.
+    /// On a simulated cluster: the started puts, oldest first.
     in_flight: VecDeque<PendingPut<B>>,
-    /// The puts for the next batch, each with its number. A backend uses this or `in_flight`.
+    /// On a real store: the puts for the next batch, each with its number.
     batch: Vec<(u64, KeyRequest)>,
     /// The keys of the puts in `in_flight` or `batch`.
     pending_keys: HashSet<Key, ByToken<0>>,
@@ -29,7 +30,7 @@ pub(super) struct PutWindow<B: Backend> {
     written: BTreeSet<u128>,
     /// The number of acknowledged puts that have a TTL.
     pub ttls: u64,
-    /// The time during which a put was in flight.
+    /// The total time spent waiting for acknowledged puts.
     pub took: Duration,
 }
 
@@ -41,7 +42,7 @@ struct PendingPut<B: Backend> {
     pending: B::Pending,
 }
 
-/// The first put that failed. Later puts up to `last_sent` may have taken effect.
+/// The first put that failed. Later puts, up to the number `last_sent`, may have taken effect.
 pub(super) struct FailedPut {
     pub number: u64,
     pub last_sent: u64,
@@ -65,7 +66,7 @@ impl<B: CommandBackend> PutWindow<B> {
     /// Starts a put, and waits until the window has a free slot. After an error no put is in
     /// flight.
     ///
-    /// An error names the put by its `number`, such as its line.
+    /// An error names a put by its `number`: its line in `load`, or the N of `keyN` in `fill`.
     pub fn put(
         &mut self,
         backend: &mut B,
@@ -118,8 +119,8 @@ impl<B: CommandBackend> PutWindow<B> {
         self.send_batch(backend)
     }
 
-    /// Fails a put that could not start. The earlier puts end first, because one of them may fail
-    /// too, and the first failure counts.
+    /// Returns the error for a put that could not start. Waits for the earlier puts first, and
+    /// returns their error instead if one of them fails.
     fn fail(&mut self, backend: &mut B, number: u64, error: &Error) -> Result<(), FailedPut> {
         self.finish(backend)?;
         let cause = Hints::new(backend).diagnose(error).into();
@@ -196,7 +197,7 @@ impl<B: CommandBackend> PutWindow<B> {
         let before = virtual_time(backend);
         match backend.wait_for(oldest.pending) {
             Ok(_) => {
-                // The latencies of puts that overlap must not be added up.
+                // Count only the wait, not the put's latency, because the puts overlap.
                 let waited = virtual_time(backend).since(before);
                 self.acknowledge(&oldest.key, oldest.has_ttl, waited);
                 Ok(())

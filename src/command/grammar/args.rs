@@ -1,5 +1,8 @@
 //! Sorts the words of a statement into arguments and flags, and checks them against the command's
 //! specification.
+//!
+//! [`Args::read`] turns `put a 1 --ttl 5s` into the arguments `a` and `1` and the flag `--ttl`. The
+//! command's [`Spec::build`] then calls the other methods to make a [`Command`] of them.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -19,12 +22,13 @@ use crate::command::{UsageError, escape, paths, suggest, units};
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
-    /// The effect of the command. `build` lowers it for a form that does less than its
-    /// specification declares.
+    /// The effect that the specification declares. `build` lowers it if these arguments do less:
+    /// for example, `config` without a value changes nothing.
     pub effect: Effect,
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,
     arguments: VecDeque<Vec<u8>>,
+    /// The name and the value of each flag. The value is empty if the flag takes none.
     flags: Vec<(&'static str, Vec<u8>)>,
 }
 
@@ -73,8 +77,8 @@ impl Args {
         Ok(args)
     }
 
-    /// Returns the flag that `word` names. Two dashes always begin a flag; one dash may begin a
-    /// value (`put a -5`).
+    /// Returns the flag that `word` names. An unknown word with two dashes is an error. With one
+    /// dash it gives `None`, because it may be an argument (`put a -5`).
     fn find_flag(&self, word: &[u8]) -> Result<Option<&'static Flag>, UsageError> {
         let is_long = word.starts_with(b"--");
         let name = match word.iter().position(|byte| *byte == b'=') {
@@ -137,7 +141,7 @@ impl Args {
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
 
         let files = kind.files(&text);
-        // Only keys and values can be piped.
+        // `-` means standard input or output. Only the data commands `load` and `dump` accept it.
         if files.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
             let expected = "a file name (only `load` and `dump` take `-`)";
             return Err(UsageError::BadArgument {

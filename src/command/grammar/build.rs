@@ -1,4 +1,5 @@
-//! Builds the commands whose arguments and flags need more checks than fit in a row of the table.
+//! The [`Spec::build`] functions that are too long for the command table, [`SPECS`](super::SPECS).
+//! Each is named after its command, and gets [`Args`] that are already valid one by one.
 
 use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::balance::BalanceOptions;
@@ -29,6 +30,7 @@ pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
     })))
 }
 
+/// `plan addnode NAME` or `plan removenode NAME..`
 pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
     let is_addnode = args.text()? == "addnode";
     let names = args.texts();
@@ -55,33 +57,35 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
     }))
 }
 
+/// `explain get KEY`, `explain put KEY VALUE`, `explain incr KEY [N]` or `explain commit [NAME]`
 pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
-    // `explain` really runs the request, so it has the effect of that command.
-    let &Spec { name: operation, effect, .. } = args.value(find)?;
+    // `explain` really runs the request, so it has the effect of the explained command.
+    let &Spec { name: explained, effect, .. } = args.value(find)?;
     args.effect = effect;
     let options = args.request();
     let verbose = args.has(VERBOSE.name);
-    if operation != "put"
+    if explained != "put"
         && let Some(flag) = args.first_given(&[TTL.name, IF.name, IF_ABSENT.name, IF_VERSION.name])
     {
         return Err(args.bad_flag(flag, "applies only to `put`"));
     }
 
-    // The name of a transaction takes the place of the key, and is optional.
+    // `first` is the key, or for `commit` the transaction's name. `second` is the value of a `put`
+    // or the amount of an `incr`.
     let first = args.optional_bytes();
     let second = args.optional_bytes();
-    if matches!(operation, "get" | "commit")
+    if matches!(explained, "get" | "commit")
         && let Some(extra) = &second
     {
         return Err(args.extra(extra));
     }
-    if operation == "commit" {
+    if explained == "commit" {
         let name = first.map(|name| escape::abbreviated(&name));
         return Ok(Command::Transaction(TransactionCommand::Explain { name, options, verbose }));
     }
     let Some(key) = first else { return Err(args.missing("KEY")) };
 
-    let action = match (operation, second) {
+    let action = match (explained, second) {
         ("get", _) => KeyAction::Get,
         ("incr", None) => KeyAction::Change(KeyChange::Increment(1)),
         ("incr", Some(by)) => {
@@ -106,6 +110,7 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
     Ok(Command::Time(TimeCommand::Explain { operation, key, action, options, verbose }))
 }
 
+/// `clients N`, `clients --rate R` or `clients stop`
 pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     let first = args.optional_text();
     if first.as_deref() == Some("stop") {
@@ -163,6 +168,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     })))
 }
 
+/// `config [NAME]` shows settings, and `config NAME VALUE` changes one.
 pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
     let name = args.optional(|word| SettingName::ALL.into_iter().find(|name| name.name() == word));
     let (Some(name), Some(value)) = (name, args.optional_bytes()) else {
@@ -170,6 +176,7 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
         return Ok(Command::Time(TimeCommand::ShowSettings { name }));
     };
     match settings::parse(name, &String::from_utf8_lossy(&value)) {
+        // The number of virtual nodes is changed by replaying the session with the new number.
         Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
         Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
         Err(expected) => Err(UsageError::BadSetting {

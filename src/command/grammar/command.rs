@@ -14,8 +14,7 @@ use kvsim_sim::api::{
 
 use super::HelpSubject;
 
-/// A parsed command, grouped by what it needs. Each group is executed by one match that has no
-/// wildcard.
+/// A parsed command, grouped by what it needs in order to run.
 #[derive(Clone, Debug)]
 pub enum Command {
     Data(DataCommand),
@@ -127,7 +126,8 @@ pub enum InspectCommand {
     Nodes,
     /// `show`
     Show,
-    /// `show NODE` or `show KEY`. A node name takes precedence unless `is_key` is set.
+    /// `show NODE` or `show KEY [--key]`. A node name takes precedence, unless `--key` sets
+    /// `is_key`.
     ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
     /// `stats`
     Stats,
@@ -216,7 +216,7 @@ pub enum TimeCommand {
     Clock,
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
     Events { limit: usize, name: Option<String>, kind: Option<String> },
-    /// `log NODE [N]`: the last `limit` records.
+    /// `log NODE [N] [--all]`: the last `limit` records of the WAL; without `all`, only writes.
     Log { name: String, limit: usize, all: bool },
     /// `cache NODE [N]`: the `limit` most recently used values.
     Cache { name: String, limit: usize },
@@ -253,7 +253,7 @@ pub enum SessionCommand {
     Redo { count: Option<usize> },
     /// `reset [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     Reset { confirmed: bool },
-    /// `config vnodes N`
+    /// `config vnodes N`: replays the session on a ring with that many virtual nodes per node.
     Replay { vnodes: u16 },
     /// `check --history`
     CheckHistory,
@@ -287,8 +287,8 @@ impl Command {
 
     /// Returns the names of the existing nodes that the command acts on, or sends its requests to.
     ///
-    /// Roles such as `@leader` are resolved only in these names, so groups that name nodes are
-    /// matched exhaustively.
+    /// A role such as `@leader` is replaced by a node's name only in these fields. The matches have
+    /// no wildcard, so that a new command cannot be overlooked.
     pub(crate) fn nodes_mut(&mut self) -> Vec<&mut String> {
         match self {
             Command::Data(command) => command.options_mut().via.iter_mut().collect(),

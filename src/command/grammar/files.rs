@@ -15,7 +15,7 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
         no_header: args.has("--no-header"),
     };
 
-    // Reject the flags that this format would ignore.
+    // Reject the flags that this format would ignore. `None` is kvsim's native format.
     let unsupported_flags: &[_] = match layout.format.or(FileFormat::from_path(&path)) {
         None => &["--key", "--value", "--no-header"],
         Some(FileFormat::JsonLines) => &["--no-header"],
@@ -39,6 +39,7 @@ pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {
     Ok(Command::Bulk(BulkCommand::Dump { path, format, options: args.request() }))
 }
 
+/// Returns the format that `--as` names, if that flag is given.
 fn named_format(args: &Args) -> Option<FileFormat> {
     args.flag("--as", |name| FileFormat::ALL.into_iter().find(|format| format.name() == name))
 }

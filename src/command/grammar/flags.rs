@@ -1,4 +1,7 @@
 //! The flags and arguments that the table of commands refers to by name.
+//!
+//! The name of an argument is its placeholder in the help, such as `D` in `--ttl D`. The summary of
+//! a flag is its line in the help.
 
 use super::{ArgKind, Argument, Flag};
 
@@ -31,9 +34,10 @@ pub(super) const FILE: Argument = required("FILE", ArgKind::Path);
 pub(super) const LEVEL: Argument = required("L", ArgKind::Level);
 pub(super) const PERCENT: Argument = required("P%", ArgKind::Percent);
 pub(super) const OPTIONAL_COUNT: Argument = optional("N", ArgKind::Count);
-pub(super) const NAMED_NODE: Argument = required("NODE", ArgKind::Node);
 pub(super) const KEY: Argument = required("KEY", ArgKind::Key);
 pub(super) const VALUE: Argument = required("VALUE", ArgKind::Value);
+// These two differ only in their placeholder.
+pub(super) const NAMED_NODE: Argument = required("NODE", ArgKind::Node);
 pub(super) const NODE: Argument = required("ID", ArgKind::Node);
 pub(super) const RING_CHANGE: Argument = required("addnode|removenode", ArgKind::RingChange);
 pub(super) const NEW_NODE: Argument = required("ID", ArgKind::NewNode);
@@ -79,8 +83,8 @@ pub(super) const VIA: Flag = option(
     "the node that coordinates the request (default: the first replica that is up)",
 );
 
-/// Lists the kinds by subject: control plane, ring changes, processes and faults, operations,
-/// messages, disks.
+/// The summary of `events --kind`. Its lines list the kinds by subject: gossip and elections, ring
+/// changes, processes and faults, operations, messages, disks.
 pub(super) const EVENT_KINDS_NAMED: &str = "\
     shows only this kind: \
     meet, suspect, refuted, dead, return, raise, left, removed, elect, depose; \

@@ -4,6 +4,7 @@ use super::{Args, BulkCommand, Command, InspectCommand, TimeCommand};
 use crate::command::UsageError;
 use crate::command::units::count;
 
+/// `keys [NODE]`: lists the keys of the cluster, or of one node.
 pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
     match args.optional_text() {
         // In redis-cli, `keys *` lists all keys. No node can have such a name.
@@ -18,6 +19,8 @@ pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
     }
 }
 
+/// `log NODE [N] [--all]`: lists the last N writes in a node's WAL. `--all` includes the other
+/// kinds of records, and lifts the default limit.
 pub(super) fn log(args: &mut Args) -> Result<Command, UsageError> {
     let name = args.text()?;
     let all = args.has("--all");

@@ -2,7 +2,12 @@
 //!
 //! Each row starts with the help group, the name, the required capability, the effect on the
 //! cluster, and the arguments. It ends with `build`, which makes the command from [`Args`] that
-//! have already been checked against the row. [`Spec`] describes the fields in between.
+//! have already been checked against the row. If a form of the command has a weaker effect than its
+//! row states, `build` lowers `args.effect`.
+//!
+//! The calls in between set the fields of [`Spec`]. `on_nodes` and `on_engines` give the hint that
+//! the user sees if the command is unsupported on kvsim nodes that the user has started, or on a
+//! real engine such as etcd. `repeats(n)` lets the last n arguments be repeated.
 
 use kvsim_core::types::KeyChange;
 use kvsim_sim::api::{DiskFault, HealScope, KillStage};

@@ -1,13 +1,19 @@
 //! The hints for reads, writes and commits that too few replicas have served.
 //!
-//! A plain write is simply written again. A conditional write is retried with the same condition,
-//! which no longer holds if the first attempt took effect.
+//! Most hints say how to bring the missing replicas back, and then how to retry. If a write may
+//! have taken effect, the safe way to retry depends on its kind:
 //!
-//! An increment has no condition, so the client must first learn its outcome. A coordinator sends
-//! an accept only after a majority has stored its ballot, and only before its deadline. A quorum
-//! get that starts after the deadline therefore sees the ballot, and returns only once the
-//! increment is accepted or permanently outvoted. The deadline has passed once the coordinator
-//! responds, or at most one timeout after the client disconnects.
+//! - A plain write is simply written again.
+//! - A conditional write is retried with the same condition, which no longer holds if the first
+//!   attempt took effect.
+//! - An increment would count twice, so the user first reads the key at quorum to see whether the
+//!   first attempt took effect.
+//!
+//! That read is reliable if it starts after the increment's deadline. An increment runs as a Paxos
+//! round: the coordinator has a majority store its ballot, and then asks the replicas to accept the
+//! new value, but only before the deadline. So if the value was sent, the read finds the ballot. It
+//! then returns only once the increment has taken effect, or never can. The deadline has passed
+//! once the coordinator responds, or at most one timeout after the client disconnects.
 //!
 //! Tests: `tests/integration/cluster/late_effects.rs` and
 //! `tests/integration/processes/late_effects.rs` follow the hints.
@@ -32,7 +38,7 @@ impl Hints<'_> {
                 format!("{}, or {}", self.bring_back(missing), lower_level(acks.len()))
             }
             Error::ReadTimeout { .. } | Error::NoMajority { .. }
-                if self.may_be_cut_off(missing) =>
+                if self.coordinator_may_be_cut_off(missing) =>
             {
                 format!(
                     "{}, or choose another coordinator with `--via NODE`",
@@ -45,6 +51,7 @@ impl Hints<'_> {
                 self.bring_back(&missing)
             }
             Error::Contended { may_have_written } => self.contention(*may_have_written),
+            // Without a response, the increment's deadline may still lie ahead.
             Error::WriteUnanswered { .. } if self.is_increment() => {
                 format!("wait as long as `--timeout`, then {}", self.write_again())
             }
@@ -61,8 +68,8 @@ impl Hints<'_> {
         }
 
         // Offer a lower level only if it can succeed. An update needs a majority at every level.
-        let is_update = self.change.is_some();
-        let lower_level_helps = if is_update { reachable > missing.len() } else { reachable > 0 };
+        let has_majority = reachable > missing.len();
+        let lower_level_helps = if self.is_update() { has_majority } else { reachable > 0 };
         if lower_level_helps {
             format!("{}, or {}", self.bring_back(missing), lower_level(reachable))
         } else {
@@ -78,7 +85,7 @@ impl Hints<'_> {
                 self.raise_timeout()
             );
         }
-        if self.change.is_some() {
+        if self.is_update() {
             return self.write_again().to_owned();
         }
 
@@ -97,16 +104,22 @@ impl Hints<'_> {
         format!("{}, then {}", self.bring_back(missing), self.write_again())
     }
 
-    /// Returns true if the coordinator itself may be the node that is partitioned. Only the
-    /// simulator knows whether a silent node is.
-    fn may_be_cut_off(&self, missing: &Missing) -> bool {
+    /// Returns true if a partition may separate the coordinator from a missing replica, so that
+    /// another coordinator could succeed.
+    fn coordinator_may_be_cut_off(&self, missing: &Missing) -> bool {
         missing.iter().any(|(_, cause)| match cause {
             Absence::PartitionedFrom(_) => true,
+            // Only the simulator can tell a partition from other causes of silence.
             Absence::BelievedDownBy(_) | Absence::NoAnswer => {
                 !matches!(self.target, Target::Simulator(_))
             }
             _ => false,
         })
+    }
+
+    /// Returns true if the failed request is a conditional write or an increment.
+    fn is_update(&self) -> bool {
+        self.change.is_some()
     }
 
     fn is_increment(&self) -> bool {
@@ -139,9 +152,10 @@ impl Hints<'_> {
     fn bring_back(&self, missing: &Missing) -> String {
         let restore = restore_wait(missing);
 
-        // The simulator's commands help, unless a real disk has failed.
+        // A simulated cluster may keep its files on a real disk. If that disk has failed, the
+        // simulator's commands cannot help, so give the advice for real nodes.
         if let Target::Simulator(obstacles) = &self.target
-            && !simulated::has_real_disk_failure(obstacles, &names_where(missing, |_| true))
+            && !simulated::has_real_disk_failure(obstacles, &all_names(missing))
         {
             return self.bring_back_simulated(obstacles, missing, restore);
         }
@@ -157,12 +171,14 @@ impl Hints<'_> {
         missing: &Missing,
         restore: Option<RestoreWait>,
     ) -> String {
-        let mut names = names_where(missing, |_| true);
+        let mut names = all_names(missing);
         let has_cause = |wanted: Absence| missing.iter().any(|(_, cause)| *cause == wanted);
 
-        // A recovering replica serves again only after its restore, so unblock that first.
+        // A recovering replica may have lost data, and serves no reads until the leader has
+        // restored it from other replicas. So also bring back the nodes that block the restore.
         if let Some(wait) = restore {
             if wait.nodes.is_empty() {
+                // No node is known to block the restore, so it needs a leader, or only time.
                 return simulated::regain_votes(obstacles).unwrap_or_else(|| self.wait(&names));
             }
             names.extend(wait.nodes.iter().cloned());
@@ -170,11 +186,14 @@ impl Hints<'_> {
             return format!("{}{removal}", self.restart(&names));
         }
 
-        // A slow coordinator makes every replica look slow.
+        // A replica may have timed out because the coordinator is slow, so include all slow nodes.
         if has_cause(Absence::NoAnswer) {
             names.extend(simulated::slow_nodes(obstacles));
         }
-        if !simulated::end_faults(obstacles, &names).is_empty() {
+
+        // Suggest the remedy for the most specific cause.
+        let have_own_faults = !simulated::end_faults(obstacles, &names).is_empty();
+        if have_own_faults {
             self.restart(&names)
         } else if has_cause(Absence::Overloaded) {
             "lower the load, or run `config capacity off`".to_owned()
@@ -211,7 +230,7 @@ impl Hints<'_> {
             return steps.join(", and ");
         }
 
-        // A silent node may well be up.
+        // No replica is known to be down. One that has not responded may only be slow or cut off.
         if !believed_down.is_empty() {
             "restart the nodes that are down, and wait until the coordinator hears from them"
                 .to_owned()
@@ -227,11 +246,16 @@ fn lower_level(replicas: usize) -> String {
     format!("lower the consistency level with `--consistency {replicas}`")
 }
 
+fn all_names(missing: &Missing) -> Vec<String> {
+    missing.iter().map(|(name, _)| name.clone()).collect()
+}
+
 fn names_where(missing: &Missing, has_cause: fn(&Absence) -> bool) -> Vec<String> {
     missing.iter().filter(|(_, cause)| has_cause(cause)).map(|(name, _)| name.clone()).collect()
 }
 
-/// Merges what the recovering replicas wait for. Returns `None` if none is recovering.
+/// Collects the nodes that block the restores of the recovering replicas. Returns `None` if no
+/// replica is recovering.
 fn restore_wait(missing: &Missing) -> Option<RestoreWait> {
     let mut merged: Option<RestoreWait> = None;
     for (_, cause) in missing {

@@ -1,19 +1,25 @@
 //! The commands that remove the [`Obstacles`] of a simulated cluster.
 //!
 //! Virtual time stands still at the prompt and the disks are simulated, so the advice for real
-//! nodes ("wait", "check the disk") would not help.
+//! nodes ("wait", "check the disk") would not help. A parameter `names` holds the names of
+//! the nodes that the error is about, such as the replicas that did not respond.
 
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{NodeObstacles, Obstacles};
 
-use super::run;
+use super::suggest;
+
+/// The virtual time that a hint gives the nodes to catch up, after their disk I/O.
+const CATCH_UP_SECONDS: u64 = 10;
+/// A hint suggests a timeout this many times the current one.
+const TIMEOUT_FACTOR: u64 = 5;
 
 /// Returns the commands that end the faults of the named nodes. There may be none.
 pub(super) fn end_faults(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
     let nodes = named(obstacles, names);
     let mut commands = Vec::new();
 
-    // These come first: a restart needs its disk, and waits for the other nodes.
+    // Heal first, because a restart needs a working disk, and waits for the other nodes.
     if nodes.iter().any(|node| node.has_disk_fault) {
         commands.push("heal disk".to_owned());
     }
@@ -34,10 +40,13 @@ pub(super) fn end_faults(obstacles: &Obstacles, names: &[String]) -> Vec<String>
         }
     }
 
+    // A forced removal has given up on these nodes, so they must not restart. Finish the removal.
     if nodes.iter().any(|node| node.is_given_up) {
         let leavers = names_where(obstacles, |node| node.is_given_up);
         commands.push(format!("removenode {} --force", leavers.join(" ")));
     }
+
+    // Ending a fault does not shorten the I/O that has begun. Wait for it, rounding the time up.
     let io_seconds = seconds_of_disk_io(nodes);
     if io_seconds > 0 {
         commands.push(format!("advance {}s", io_seconds + 1));
@@ -52,7 +61,7 @@ pub(super) fn settle(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
     if obstacles.has_faults {
         commands.push("heal".to_owned());
     }
-    // `heal` returns to the latency of `--latency`.
+    // `heal` only restores the latency of `--latency`, which may itself be too high.
     if obstacles.has_slow_network {
         commands.push("latency 1ms".to_owned());
     }
@@ -66,14 +75,17 @@ pub(super) fn settle(obstacles: &Obstacles, names: &[String]) -> Vec<String> {
             commands.push(format!("restart {}", node.name));
         }
     }
-    commands.push(format!("advance {}s", seconds_of_disk_io(&obstacles.nodes) + 10));
+    let seconds = seconds_of_disk_io(&obstacles.nodes) + CATCH_UP_SECONDS;
+    commands.push(format!("advance {seconds}s"));
     commands
 }
 
-/// Says how to get a leader if no member has a vote left. Returns `None` if one has.
+/// Says how to get a leader if all members have lost their votes along with part of their WALs.
+/// Otherwise returns `None`.
 pub(super) fn regain_votes(obstacles: &Obstacles) -> Option<String> {
     let members: Vec<_> = obstacles.nodes.iter().filter(|node| node.is_member).collect();
-    if members.is_empty() || members.iter().any(|node| !node.has_lost_vote) {
+    let all_lost_votes = !members.is_empty() && members.iter().all(|node| node.has_lost_vote);
+    if !all_lost_votes {
         return None;
     }
     Some(match members[..] {
@@ -88,7 +100,7 @@ pub(super) fn regain_votes(obstacles: &Obstacles) -> Option<String> {
 
 /// Says how to get a leader if no voter is down.
 pub(super) fn await_election(obstacles: &Obstacles) -> String {
-    let commands = run(&settle(obstacles, &[]));
+    let commands = suggest(&settle(obstacles, &[]));
     if obstacles.nodes.iter().any(|node| node.has_real_disk_failure) {
         format!("check the disk and its free space, then {commands}")
     } else {
@@ -98,7 +110,7 @@ pub(super) fn await_election(obstacles: &Obstacles) -> String {
 
 pub(super) fn raise_timeout(obstacles: &Obstacles) -> String {
     let seconds = whole_seconds(obstacles.timeout).max(1);
-    format!("raise the timeout with `config timeout {}s`", 5 * seconds)
+    format!("raise the timeout with `config timeout {}s`", TIMEOUT_FACTOR * seconds)
 }
 
 /// Returns true if a forced removal of the named nodes is possible, and is not under way already.
@@ -128,7 +140,7 @@ fn names_where(obstacles: &Obstacles, is_wanted: fn(&NodeObstacles) -> bool) -> 
     obstacles.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.clone()).collect()
 }
 
-/// Returns the whole seconds until all `nodes` have finished their disk I/O.
+/// Returns the seconds until all `nodes` have finished their disk I/O, rounded down.
 fn seconds_of_disk_io<'a>(nodes: impl IntoIterator<Item = &'a NodeObstacles>) -> u64 {
     nodes.into_iter().map(|node| whole_seconds(node.disk_busy_for)).max().unwrap_or(0)
 }

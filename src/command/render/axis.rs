@@ -1,28 +1,28 @@
 //! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from
-//! 0 to 1.
+//! 0 to 1. A *band* is a shaded span of the horizontal axis.
 
 use crate::command::findings::Scale;
 use crate::command::numbers::grouped;
 
-/// The layout of a line plot.
+/// The layout of a line plot. All its numbers are places.
 #[derive(Debug)]
 pub(crate) struct PlotLayout {
-    /// The labelled ticks of the horizontal axis, from left to right.
+    /// The place and label of each tick of the horizontal axis, from left to right.
     pub x_ticks: Vec<(f64, String)>,
-    /// The labelled ticks of the vertical axis, from bottom to top. Both ends have one.
+    /// The same for the vertical axis, from bottom to top. Both ends have a tick.
     pub y_ticks: Vec<(f64, String)>,
     /// Each curve's legend entry and continuous segments.
     pub curves: Vec<(String, Vec<Stroke>)>,
-    /// The bands, each from its left place to its right.
+    /// The left place, right place and label of each band.
     pub bands: Vec<(f64, f64, String)>,
 }
 
-/// A polyline. Points that the scales cannot show are omitted.
+/// A polyline of (x, y) places. Points that the scales cannot show are omitted.
 type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
-    /// Chooses round ticks that divide the horizontal axis into at most `x_steps` parts. A linear
-    /// vertical axis includes zero.
+    /// Converts `curves` and `bands` from data values to places. Round ticks divide the horizontal
+    /// axis into at most `x_steps` parts. A linear vertical axis includes zero.
     pub(crate) fn new(
         y_scale: Scale,
         curves: &[(String, Vec<(f64, f64)>)],
@@ -37,7 +37,7 @@ impl PlotLayout {
                 xs.push(x);
                 ys.push(y);
             } else if y.is_nan() && can_show(Scale::Linear, x) {
-                // A gap in a curve takes room too.
+                // NaN marks a gap in a curve, which the horizontal axis must cover too.
                 xs.push(x);
             }
         }
@@ -99,7 +99,8 @@ impl Axis {
         Axis { scale, low, high, ticks }
     }
 
-    /// Ends the axis at the greatest value, if that leaves three ticks.
+    /// Ends the axis at the greatest value instead of the tick after it, if at least three ticks
+    /// remain.
     fn trimmed(mut self, values: &[f64]) -> Axis {
         let (_, high) = extent(values);
         let ticks_in_range =
@@ -124,7 +125,8 @@ impl Axis {
     }
 }
 
-/// Returns multiples of a step, which is 1, 2 or 5 times a power of ten.
+/// Returns multiples of a step, which is 1, 2 or 5 times a power of ten. The range 3 to 47 in at
+/// most 6 steps gets the ticks 0, 10, 20, 30, 40 and 50.
 fn linear_ticks((low, high): (f64, f64), max_steps: i32, min_step: f64) -> Vec<f64> {
     // Avoid an empty range: use 0 to 1 if all values are zero, or extend to zero if all are equal.
     let size = low.abs().max(high.abs());
@@ -164,7 +166,8 @@ fn log_ticks((low, high): (f64, f64), max_steps: i32) -> Vec<f64> {
         return (bottom..top).flat_map(decade).chain([power(top)]).collect();
     }
 
-    // Both divisions round up: the ticks must cover all decades in at most `max_steps` steps.
+    // A step spans `stride` decades. Both divisions round up, because the ticks must cover all
+    // decades in at most `max_steps` steps.
     let stride = (decades - 1) / max_steps + 1;
     let steps = (decades - 1) / stride + 1;
     (0..=steps).map(|step| power(bottom + step * stride)).collect()
@@ -201,6 +204,7 @@ fn can_show(scale: Scale, value: f64) -> bool {
     }
 }
 
+/// The maximum number of steps between the ticks of the vertical axis.
 const Y_STEPS: usize = 6;
 /// A rounding error of this size adds no tick.
 const SLACK: f64 = 1e-9;

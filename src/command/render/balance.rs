@@ -1,4 +1,18 @@
-//! `balance`: a table that compares rings, and a bar for each node of one ring.
+//! `balance`: a bar for each node of one ring, and a table that compares several rings.
+//!
+//! A node's *load* is its share of the data divided by its fair share, so 1.00 is a perfect
+//! balance. `fullest` is the highest load, and `spread` the standard deviation of the loads.
+//!
+//! ```text
+//! node1 ███████████████████████ 1.13
+//! node2 ████████████████████    0.98
+//! node3 ██████████████████      0.89
+//!
+//! vnodes      spread  fullest  keys moved
+//! 1            30.2%     1.40       28.0%
+//! 128           9.8%     1.13       28.3%
+//! hash mod N    0.0%     1.00       75.0%
+//! ```
 
 use anstyle::{AnsiColor, Style};
 use kvsim_sim::api::balance::{BalanceReport, BalanceRow};
@@ -71,6 +85,7 @@ fn bars(out: &mut TextWriter, node_names: &[String], row: &BalanceRow) {
 
     let label_width = widest(nodes.iter().map(|(label, _)| label));
     let load_width = format!("{:.2}", row.fullest).len();
+    // The longest bar takes the rest of the line, less a space on each side.
     let columns = width - label_width - load_width - 2;
 
     out.row("");

@@ -1,4 +1,7 @@
-//! Renders the start message and the final report of `clients`.
+//! Renders the start message and the final report of `clients`, the load generator.
+//!
+//! The report has three rates: requests *offered* (begun), *attempts* (including retries), and
+//! *goodput* (successes). Its time base is virtual if the cluster is simulated.
 
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
@@ -15,6 +18,7 @@ use crate::command::numbers::{
 };
 use crate::command::response::Preload;
 
+/// Writes a line such as `Started 60 clients (writes only), running for ..`.
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let clients = match options.load {
         Load::Clients(clients) => counted(clients as u64, "client"),
@@ -43,6 +47,7 @@ pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
     out.line(&format!("Preloaded {} in {}.", counted(keys, "key"), timespan(took)));
 }
 
+/// Writes the final report: the summary, then the plots.
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
     summary(out, report);
     for picture in plots(report) {
@@ -165,7 +170,8 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = successful_reads(report);
 
-    // Empty reads and write-backs are reported only if they exceed a tenth of the reads.
+    // Reads that found no value, and the write-backs of read repair, are reported only if they
+    // exceed a tenth of the reads.
     let has_empty_reads = report.empty_reads > reads / 10;
     if has_empty_reads && out.base == TimeBase::Virtual {
         // Simulated clients preload their keys, so loading them by hand would not help.
@@ -222,7 +228,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
         ));
     }
 
-    if report.late_successes > total.successes / LATE_SHARE {
+    if report.late_successes > total.successes / LATE_DIVISOR {
         let late = grouped(report.late_successes);
         let steady = rate(report.without_late_successes().goodput());
         out.line(&format!(
@@ -249,6 +255,7 @@ fn rate(per_second: f64) -> String {
     }
 }
 
+/// Writes a table with a row for each reporting interval (`--every`).
 fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     let rows = report.intervals.iter().map(interval_row);
     let has_queues = report.total.busiest.is_some();
@@ -346,7 +353,7 @@ fn seconds(time: Duration) -> f64 {
     time.as_micros() as f64 / Duration::SECOND.as_micros() as f64
 }
 
-/// Late successes are reported if they exceed 1/N of all successes.
-const LATE_SHARE: u64 = 20;
-/// The label of each band takes a row.
+/// Successes after the end of the load are reported if they exceed a twentieth of all successes.
+const LATE_DIVISOR: u64 = 20;
+/// The most faults that a plot shows. Each is a shaded band, whose label takes a row.
 const MAX_BANDS: usize = 8;

@@ -1,5 +1,17 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it
 //! arrives or is lost.
+//!
+//! ```text
+//!           node2   node1   node3
+//!   0 µs      ●       │       │     put
+//! 129 µs      ●       │       │     stored
+//! 467 µs      ├───────┼──────►│     put (sent 0 µs)
+//! 517 µs      │◄╌╌╌╌╌╌┼╌╌╌╌╌╌╌┤     stored, on its way
+//! 600 µs      ├──────►│       │     put (sent 0 µs)
+//! 1.5 ms      │◄──────┤       │     stored (sent 670 µs)
+//! ```
+//!
+//! A dot is a message from a node to itself, and an arrow that ends in `x` is a lost message.
 
 use std::sync::Arc;
 
@@ -15,18 +27,20 @@ use super::{TextWriter, faults, metrics, ring, storage};
 use crate::command::escape;
 use crate::command::numbers::{counted, duration_literal, timespan};
 
-/// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the
-/// transaction called `key`.
+/// Explains an `operation` on `key`. For a commit, `key` is the name of the transaction.
+///
+/// `put_value` is the value that a put writes, and `failure` is the error to show if the operation
+/// has failed.
 pub(super) fn explained(
     out: &mut TextWriter,
     operation: OperationKind,
     key: &[u8],
-    put: Option<&[u8]>,
+    put_value: Option<&[u8]>,
     trace: &Explanation,
     failure: Option<&Diagnostic>,
     verbose: bool,
 ) {
-    let value = match put {
+    let value = match put_value {
         Some(value) => format!(" = {}", escape::abbreviated(value)),
         None => String::new(),
     };
@@ -72,7 +86,7 @@ fn explained_request(
     }
     outcome(out, trace, failure, verbose);
 
-    // The replicas that are believed to be down have been named above.
+    // Name the replicas that got no message, except those already named above as dead.
     let mut not_asked = replicas.clone();
     not_asked.retain(|name| {
         messages.iter().all(|message| message.to != *name) && !trace.taken_for_dead.contains(name)
@@ -127,7 +141,7 @@ fn explained_commit(
         out.dim("Only a transaction that writes and has several keys needs intents and a record.");
     }
 
-    // Suggest going to the moment when the intents have been placed, if there is one.
+    // Suggest going to the moment when all intents have just been placed, or else to the midpoint.
     if let Some(index) = intent_phase
         && let Some(next) = trace.phases.get(index + 1)
     {
@@ -141,7 +155,8 @@ fn explained_commit(
     }
 }
 
-/// Lists the phases of a transaction. A message counts for the phase in which it was sent.
+/// Lists the phases of a transaction. A message between two nodes counts for the phase in which it
+/// was sent.
 fn phases(out: &mut TextWriter, trace: &Explanation) {
     let mut rows = Vec::new();
     for (index, TracedPhase { phase, started, round_trips }) in trace.phases.iter().enumerate() {
@@ -283,6 +298,7 @@ fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) ->
     }
 }
 
+/// Says how the operation ended.
 fn outcome(out: &mut TextWriter, trace: &Explanation, failure: Option<&Diagnostic>, verbose: bool) {
     match &trace.answer {
         Ok(OpReport::Written(write)) => write_outcome(out, trace, write, verbose),
@@ -342,6 +358,7 @@ fn read_outcome(out: &mut TextWriter, trace: &Explanation, read: &ReadReport, ve
         let version = if verbose { format!(" (version {version})") } else { String::new() };
         out.line(&format!("Newest value: {value}{version}"));
     } else if let Some(name) = node_with_version(trace) {
+        // A replica reported a version, yet the read returned none.
         out.line(&format!(
             "The result is (nil): {name} has a value, but another replica saw its deletion."
         ));
@@ -373,8 +390,8 @@ fn node_with_version(trace: &Explanation) -> Option<&str> {
     None
 }
 
-/// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a
-/// single replica.
+/// Says whether a read of `r` out of `n` replicas always overlaps a write to `w` of them. Says
+/// nothing for a single replica.
 fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
     if n <= 1 {
         return;

@@ -1,4 +1,5 @@
-//! Renders the requests that `goto` left in flight.
+//! Renders the requests that `goto` left in flight, by stopping at a time before they ended. For a
+//! commit, it also shows which nodes have each *intent*, the pending write of one key.
 
 use kvsim_core::types::Time;
 use kvsim_core::types::prose::list;
@@ -15,7 +16,8 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
         out.line(&progress(request));
 
         let intents = &request.intents;
-        if intents.iter().any(|intent| !intent.nodes.is_empty()) {
+        let has_placed_intent = intents.iter().any(|intent| !intent.nodes.is_empty());
+        if has_placed_intent {
             for intent in intents.iter().take(MAX_LISTED) {
                 out.dim(&intent_locations(intent));
             }
@@ -25,7 +27,8 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
     count_unlisted(out, requests.len(), "more request");
 }
 
-/// Lists the requests whose coordinator crashed.
+/// Lists the requests whose coordinator crashed. Follows a line that names that node, such as
+/// "node2 is down."
 pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
     for request in requests.iter().take(MAX_LISTED) {
         out.line(&format!(

@@ -1,11 +1,16 @@
 //! JSON output: one object per line, with its fields in a fixed order and `command` and `ok` first.
 //!
+//! ```text
+//! {"command":"exists","ok":true,"key":"apple","exists":false}
+//! ```
+//!
 //! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16
 //! hexadecimal digits, because many JSON parsers round large numbers. Fields that end in `_us` are
 //! microseconds.
 //!
 //! [`Response`] and its reports derive `Serialize`. This module adds the fields that are computed,
-//! or that depend on the command or the backend.
+//! or that depend on the command or the backend. `fields` picks a function for each response. Most
+//! of them build several small objects and `merge` them, in the order of the output.
 
 mod storage;
 
@@ -38,6 +43,7 @@ struct Line<'a, T> {
     ok: bool,
     #[serde(flatten)]
     fields: T,
+    /// The number of the script line that has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<u64>,
 }
@@ -110,7 +116,8 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
     items.iter().map(to_json).collect()
 }
 
-/// Returns the fields that follow `command` and `ok`.
+/// Returns the fields that follow `command` and `ok`. `base` names the durations: `virtual_us` in a
+/// simulation, and `took_us` on nodes that run in real time.
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
@@ -119,7 +126,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Explained { operation, key, put, explanation, failure, .. } => {
             explained(*operation, key, put, explanation, failure.as_ref())
         }
-        Response::Transaction(_) | Response::Filled { .. } => timed(derived(response), base),
+        Response::Transaction(_) | Response::Filled { .. } => {
+            with_time_base(derived(response), base)
+        }
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => {
@@ -177,7 +186,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => merge(settings.iter().map(derived)),
         Response::Configured(change) => setting_change(change),
-        Response::Replayed { change, commands, largest_share: [_, share] } => {
+        Response::Replayed { change, commands, largest_share: [_share_before, share] } => {
             merge([setting_change(change), json!({ "commands": commands, "largest_share": share })])
         }
         Response::Events(events) => json!({ "events": events }),
@@ -231,7 +240,7 @@ fn admin_result(result: &AdminResult, base: TimeBase) -> Value {
 
 /// Renames the `virtual_us` of a report whose duration was measured by the wall clock. The field
 /// keeps its place.
-fn timed(report: Value, base: TimeBase) -> Value {
+fn with_time_base(report: Value, base: TimeBase) -> Value {
     let Value::Object(fields) = report else { return report };
     let mut object = Map::new();
     for (mut name, value) in fields {
@@ -403,6 +412,8 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     merge([json!({ name: text }), optional(&format!("{name}_base64"), binary)])
 }
 
+/// Describes the trace of `explain`. `put` is the value of a put, and `failure` the error if the
+/// operation has failed. For a transaction, `key` is its name.
 fn explained(
     operation: OperationKind,
     key: &[u8],
@@ -424,7 +435,7 @@ fn explained(
     };
     let route = json!({
         "coordinator": trace.coordinator,
-        "messages": list(&trace.messages, |message| traced(message, trace)),
+        "messages": list(&trace.messages, |message| traced_message(message, trace)),
         "taken_for_dead": trace.taken_for_dead,
         "hinted": trace.hinted,
     });
@@ -452,7 +463,7 @@ fn explained(
 }
 
 /// Describes a message. Its times count from the start of the operation.
-fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
+fn traced_message(message: &TracedMessage, trace: &Explanation) -> Value {
     let (state, end) = match message.end {
         MessageEnd::InFlight => ("on its way", None),
         MessageEnd::Arrived(at) => ("arrived", Some(at.since(trace.started))),
@@ -501,8 +512,9 @@ fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
     merge([ring_change(report, base), nodes, lost])
 }
 
+/// Describes the result of the command `load`.
 fn loaded(load: &LoadReport, base: TimeBase) -> Value {
-    let mut object = merge([timed(derived(load), base), json!({ "done": true })]);
+    let mut object = merge([with_time_base(derived(load), base), json!({ "done": true })]);
     if load.kept_returns > 0 {
         object["kept_returns"] = load.kept_returns.into();
     }
@@ -588,11 +600,15 @@ fn clients_started(options: &ClientsOptions, until: Time, preload: Option<Preloa
     let until = if until < Time::NEVER { Some(until) } else { None };
     let rest = json!({ "reads": options.reads, "level": level, "until_us": until });
     let preload = preload.map(|Preload { keys, took }| json!({ "keys": keys, "virtual_us": took }));
-    merge([json!({ "done": false }), load(options), rest, optional("preload", preload)])
+    merge([json!({ "done": false }), clients_load(options), rest, optional("preload", preload)])
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
-    merge([json!({ "done": true }), load(&report.options), timed(derived(report), base)])
+    merge([
+        json!({ "done": true }),
+        clients_load(&report.options),
+        with_time_base(derived(report), base),
+    ])
 }
 
 fn setting_change(change: &SettingChange) -> Value {
@@ -606,7 +622,8 @@ fn setting_change(change: &SettingChange) -> Value {
     merge([derived(change.new), json!({ "was": old_value }), optional("evicted", evicted)])
 }
 
-fn load(options: &ClientsOptions) -> Value {
+/// Describes the load that `clients` generates.
+fn clients_load(options: &ClientsOptions) -> Value {
     merge([derived(options.load), optional("workload", options.ycsb.map(Ycsb::name))])
 }
 

@@ -1,4 +1,15 @@
 //! `leader` and `members`: each node's view of the cluster.
+//!
+//! A *view* is what one node, the *observer*, believes about one member. `members` merges the views
+//! of all observers, and lists those that differ. `phi` is the failure detector's suspicion level.
+//!
+//! ```text
+//! member  state  highest phi  incarnation  epoch
+//! node1   up             0.2            2      1
+//! node2   up             0.1            1      1
+//! node3   up             0.5            1      1
+//! All 3 running nodes agree on who is up.
+//! ```
 
 use std::borrow::Borrow;
 
@@ -10,6 +21,7 @@ use kvsim_sim::api::{
 
 use super::TextWriter;
 
+/// Shows the leader and the voters, and then the nodes that believe in another leader or in none.
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport, hint: Option<&str>) {
     let term = report.term;
     match &report.leader {
@@ -78,6 +90,7 @@ fn leader_view(names: &[&str], leader: Option<(&str, u64)>) -> String {
     }
 }
 
+/// Shows the views of the one node that was asked, or else the merged views of all nodes.
 pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
     if report.seen_by.is_some()
         && let Some(view) = report.leaders.first()
@@ -143,8 +156,10 @@ fn observers_of(views: &[MemberViewReport], state: MemberState) -> Vec<&str> {
     views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by).collect()
 }
 
-/// Merges all `views` of one member into the state that most nodes see, with the highest numbers.
-/// Also returns true if that state lacks a majority.
+/// Merges all `views` of one member. The result has the state that most nodes see, the highest phi
+/// among those nodes, and the highest incarnation and epoch of all.
+///
+/// Also returns true if that state is disputed, because it lacks a majority.
 fn common_view(views: &[MemberViewReport]) -> (MemberViewReport, bool) {
     // A member always says that it is up, so its own view counts only if nobody else can be asked.
     let others: Vec<_> = views.iter().filter(|view| view.as_seen_by != view.id).collect();

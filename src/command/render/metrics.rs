@@ -11,6 +11,7 @@ use super::TextWriter;
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
 
+/// Shows a table of each node's counters, and one of its latencies.
 pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let rows = nodes.iter().map(|node| {
         [
@@ -45,7 +46,7 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
 fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let mut rows = Vec::new();
     for node in nodes {
-        for [op, ok, _, _, mean, p50, p95, p99, max] in node.latencies.iter().map(row) {
+        for [op, ok, _, _, mean, p50, p95, p99, max] in node.latencies.iter().map(cells) {
             rows.push([node.id.clone(), op, ok, mean, p50, p95, p99, max]);
         }
     }
@@ -55,6 +56,7 @@ fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
     }
 }
 
+/// Shows the output of `metrics`: the tables of operations, then a line for each other subject.
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     by_kind(out, &report.operations);
     if !report.nodes.is_empty() {
@@ -158,8 +160,8 @@ fn hints(counts: &HintCounts) -> String {
     line
 }
 
-/// Shows the number of each anomaly that has occurred, with the latest `conflicts` and `skewed`
-/// writes.
+/// Shows the number of each anomaly that has occurred. Lists the latest `conflicts`, and the latest
+/// writes that were lost to clock skew (`skewed`).
 pub(super) fn anomalies(
     out: &mut TextWriter,
     counts: &AnomalyCounts,
@@ -167,7 +169,7 @@ pub(super) fn anomalies(
     skewed: &[OverruledWrite],
 ) {
     conflict_count(out, counts.conflicts);
-    latest(out, counts.conflicts, conflicts, describe_conflict);
+    list_latest(out, counts.conflicts, conflicts, describe_conflict);
 
     if counts.lost_writes > 0 {
         let causes = [
@@ -183,7 +185,7 @@ pub(super) fn anomalies(
             .collect();
         out.line(&format!("Lost writes: {}", causes.join(", ")));
     }
-    latest(out, counts.lost_to_skew, skewed, describe_skew);
+    list_latest(out, counts.lost_to_skew, skewed, describe_skew);
 
     if counts.stale_reads > 0 {
         out.line(&format!("Stale reads: {}", grouped(counts.stale_reads)));
@@ -196,14 +198,14 @@ pub(super) fn conflict_count(out: &mut TextWriter, count: u64) {
     }
 }
 
-/// Describes the latest of `count` writes.
-fn latest(
+/// Lists `writes`, which are the latest of `total`, and says how many older ones are left out.
+fn list_latest(
     out: &mut TextWriter,
-    count: u64,
+    total: u64,
     writes: &[OverruledWrite],
     describe: fn(&OverruledWrite) -> String,
 ) {
-    let older = count.saturating_sub(writes.len() as u64);
+    let older = total.saturating_sub(writes.len() as u64);
     if older > 0 && !writes.is_empty() {
         out.dim(&format!("  ({} not listed)", grouped(older)));
     }
@@ -269,8 +271,8 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     conflicts(out, &read.conflicts);
 }
 
-/// Describes a write by its value, as a deletion, or as a value that was too long to keep in the
-/// report.
+/// Describes a write in the caller's words: `value` formats the written value, `deletion` stands
+/// for a delete, and `long_value` for a value that was too long to keep in the report.
 fn describe_write(
     write: &WriteSummary,
     value: impl FnOnce(String) -> String,
@@ -286,8 +288,8 @@ fn describe_write(
 
 /// Adds a table with a row for each kind of operation that has occurred.
 pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
-    let rows: Vec<_> =
-        operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row).collect();
+    let occurred = operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0);
+    let rows: Vec<_> = occurred.map(cells).collect();
     if rows.is_empty() {
         return;
     }
@@ -300,7 +302,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
     for node in nodes {
         let name = node.id.as_deref().unwrap_or("(none)");
         for operation in &node.operations {
-            let [op, ok, failed, indeterminate, mean, p50, _p95, p99, max] = row(operation);
+            let [op, ok, failed, indeterminate, mean, p50, _p95, p99, max] = cells(operation);
             rows.push([name.to_owned(), op, ok, failed, indeterminate, mean, p50, p99, max]);
         }
     }
@@ -312,7 +314,9 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
     );
 }
 
-fn row(op: &OperationMetrics) -> [String; 9] {
+/// Formats an operation's name, its ok, failed and indeterminate counts, and its mean, p50, p95,
+/// p99 and maximum latency, in that order.
+fn cells(op: &OperationMetrics) -> [String; 9] {
     // Simulated clients also record the latency of a timeout, so there may be latencies without a
     // success.
     let latency =

@@ -9,6 +9,7 @@ use kvsim_sim::api::{
 use super::{TextWriter, TimeBase};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
+/// Writes each node's state and its shares of the ring, then the ring change in progress.
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
     let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
         [
@@ -22,10 +23,13 @@ pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option
     });
     let header = ["node", "zone", "state", "virtual nodes", "primary for", "replica for"];
     // A state with faults is wide, so a narrow window may have room for only three columns.
+    let min_columns = 3;
+    // The columns up to the state are aligned left.
+    let labels = 3;
     if nodes.iter().any(|status| status.node.zone.is_some()) {
-        out.table_keeping(3, header, 3, rows);
+        out.table_keeping(min_columns, header, labels, rows);
     } else {
-        out.table_keeping(3, without_zone(header), 2, rows.map(without_zone));
+        out.table_keeping(min_columns, without_zone(header), labels - 1, rows.map(without_zone));
     }
     running_change(out, change);
 }
@@ -40,6 +44,7 @@ pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWa
     }
 }
 
+/// Writes the operation counts, each node's storage and cache numbers, and their totals.
 pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     if out.base == TimeBase::Virtual || stats.operations.issued > 0 {
         out.lead(&operations(stats.operations));

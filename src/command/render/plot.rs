@@ -4,6 +4,16 @@
 //! [`PlotLayout`] maps the data to *places* from 0 to 1 on each axis. A [`Canvas`] maps places to
 //! character cells, each a Braille pattern of two by four dots. Bands, curves and letters are drawn
 //! onto it in that order, and then it is written row by row with the axes around it.
+//!
+//! ```text
+//!         ░░░░░ label      <- a band: a shaded span of the horizontal axis
+//! 100 ┤   ░░░░░ ⣀⠤⠒a       <- a curve with its letter
+//!     │   ░░⣀⠤⠒⠉
+//!   0 ┤⠤⠤⠒⠒⠉░░░
+//!     └┬──────────┬
+//!      0          1
+//! ^^^ margin
+//! ```
 
 use std::ops::RangeInclusive;
 
@@ -23,8 +33,9 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     // The labels of the vertical axis take a margin, and the canvas takes the rest.
     let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
     let left = margin + AXIS_WIDTH;
-    // The ticks are a whole number of rows apart.
-    let rows = MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1;
+    // Each step between two ticks gets the same number of rows. One more row holds the last tick.
+    let y_steps = layout.y_ticks.len() - 1;
+    let rows = MIN_ROWS.next_multiple_of(y_steps) + 1;
     let mut canvas = Canvas::new(width - left, rows);
 
     // The bands come first, so that the curves are drawn over them.
@@ -44,7 +55,8 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
 }
 
 fn draw_curves(canvas: &mut Canvas, layout: &PlotLayout) {
-    // A path lists the cells of one curve, which may have gaps between its strokes.
+    // A curve consists of strokes: unbroken lines with gaps between them. Its path lists the cells
+    // that they touch.
     let mut paths = Vec::new();
     for ((_, strokes), pen) in layout.curves.iter().zip(PENS) {
         let mut path = Vec::new();
@@ -163,6 +175,7 @@ fn band_label(start: usize, length: usize, label: &str, width: usize) -> String 
         let indent = room_left - needed;
         format!("{:indent$}{label} {}", "", shading(length))
     } else {
+        // Inside the band, the label follows one shade and has a space on each side.
         let rest = length.saturating_sub(needed + 3);
         format!("{:start$}{SHADE} {label} {}", "", shading(rest))
     }
@@ -256,7 +269,7 @@ impl Canvas {
     /// show all of theirs.
     fn add_letters(&mut self, path: &[usize], pen: Pen) {
         for stretch in path.rchunks(LETTER_DISTANCE) {
-            // On a path, only letters are ASCII.
+            // Take the last cell that has no letter yet. Braille patterns are not ASCII.
             let free = stretch.iter().rfind(|index| !self.cells[**index].symbol.is_ascii());
             if let Some(&index) = free {
                 self.cells[index] = Cell { symbol: pen.letter, style: pen.letter_style() };

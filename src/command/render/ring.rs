@@ -17,6 +17,7 @@ use crate::command::escape;
 use crate::command::numbers::{counted, percent};
 use crate::command::wrap::{clipped, widest};
 
+/// Names the replicas of a key: `apple belongs on node1, node4 and node2.`
 pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
     let mut replicas = placement.replicas.clone();
     for (replica, zone) in replicas.iter_mut().zip(&placement.zones) {
@@ -54,6 +55,23 @@ pub(super) fn ring(
     }
 }
 
+/// Draws the circle, and for a `key` the walk to its replicas:
+///
+/// ```text
+/// 4 nodes with 2 virtual nodes each, and 3 replicas per key
+///               · · > · ·
+///           ·               ·
+///         ·                   ·
+///        ·                     o node3     Clockwise from apple:
+///       ·                       ·            node1  primary
+/// node3 o                       ·            node1  skipped (same node)
+/// node2 o                       o node2      node4  replica
+///  node4 o                     o node4       node2  replica
+///         ·                   * apple
+///           ·               ·
+///         node1 o · < · o node1
+/// Shares of the ring: node1 16.7%, node2 10.3%, node3 46.7%, node4 26.3%
+/// ```
 fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     out.lead(&summary(ring));
 
@@ -87,7 +105,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
 fn draw_circle(ring: &RingReport, key: Option<&Key>, width: usize) -> Vec<Row> {
     let label_width = circle::label_width(width).min(MAX_LABEL);
     let mut marks = Vec::new();
-    // The key comes first, because a token owns a key that has the same hash.
+    // The key must precede a token with the same hash, because that token owns it.
     if let Some(key) = key {
         let label = clipped(&escape::word(key.bytes()), label_width);
         marks.push(Mark { hash: key.token().0, symbol: '*', label, style: Style::new().bold() });
@@ -95,7 +113,10 @@ fn draw_circle(ring: &RingReport, key: Option<&Key>, width: usize) -> Vec<Row> {
 
     if ring.tokens.len() > MAX_TOKENS {
         let count = counted(ring.tokens.len() as u64, "virtual node");
-        return circle::draw(marks, 'o', &[&count, "are too many", "to label"]);
+        // Draw the whole outline as unlabelled virtual nodes.
+        let outline = 'o';
+        let caption = [count.as_str(), "are too many", "to label"];
+        return circle::draw(marks, outline, &caption);
     }
     for token in &ring.tokens {
         // The first replica of a token is the node that the token belongs to.
@@ -103,15 +124,18 @@ fn draw_circle(ring: &RingReport, key: Option<&Key>, width: usize) -> Vec<Row> {
         let label = clipped(node_name, label_width);
         marks.push(Mark { hash: token.token, symbol: 'o', label, style: colour(ring, node_name) });
     }
-    circle::draw(marks, '·', &[])
+    let outline = '·';
+    circle::draw(marks, outline, &[])
 }
 
 /// Lists the virtual nodes from a key to its last replica, each with its role.
 fn walk_rows(ring: &RingReport, key: &Key, width: usize) -> Vec<Row> {
     let steps = walk(ring, key);
-    let name_width = width.saturating_sub(widest(steps.iter().map(|step| &step.role)) + 4);
+    // A row has two spaces before the name, and two before the role.
+    let role_width = widest(steps.iter().map(|step| &step.role));
+    let max_name_width = width.saturating_sub(role_width + 4);
     let names: Vec<String> =
-        steps.iter().map(|step| clipped(&with_zone(ring, step.name), name_width)).collect();
+        steps.iter().map(|step| clipped(&with_zone(ring, step.name), max_name_width)).collect();
     let name_width = widest(&names);
 
     let key = clipped(&escape::word(key.bytes()), MAX_LABEL);
@@ -219,9 +243,9 @@ fn row_width(row: &Row) -> usize {
 
 const COLOURS: [AnsiColor; 5] =
     [AnsiColor::Cyan, AnsiColor::Yellow, AnsiColor::Green, AnsiColor::Magenta, AnsiColor::Blue];
-/// With more virtual nodes, their places on the circle would say little about their hashes.
+/// The most virtual nodes to label. More would be pushed too far from their true positions.
 pub(super) const MAX_TOKENS: usize = 16;
-/// With more nodes, the shares would not fit on two lines.
+/// The most nodes whose shares are listed. More would not fit on two lines.
 const MAX_SHARES: usize = 8;
 /// The most columns of a name on the circle.
 const MAX_LABEL: usize = 12;

@@ -1,5 +1,7 @@
 //! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and
 //! with `hash mod N`.
+//!
+//! A *copy* is one key on one of its replicas, so 100 keys with 3 replicas make 300 copies.
 
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::types::prose::list;
@@ -23,7 +25,7 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
         out.lead(&format!("{headline} ({details})"));
         movement(out, report, "Moved");
     } else {
-        // A note says that the totals are missing.
+        // The keys could not be counted, which one of the report's notes tells the user.
         out.lead(&headline);
         transfers(out, &report.pairs, "copy");
     }
@@ -32,10 +34,12 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
 /// Shows each member's share of the ring before and after, then the data that would move.
 pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
-        let pending = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
-        [member.status.name().to_owned(), percent(member.ring), percent(pending), member.id.clone()]
+        let after = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
+        [member.status.name().to_owned(), percent(member.ring), percent(after), member.id.clone()]
     });
-    out.table(["status", "ring now", "ring after", "node"], 4, rows);
+    let header = ["status", "ring now", "ring after", "node"];
+    let left_aligned_columns = header.len();
+    out.table(header, left_aligned_columns, rows);
     if let Some(zone) = &plan.change.zone {
         out.line(&format!("{} would join zone {zone}.", plan.change.nodes.join(", ")));
     }
@@ -52,8 +56,8 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
                 bytes(receiver.bytes)
             ));
         }
-        let (_, before) = plan.balance_before;
-        let (_, after) = plan.balance_after;
+        let (_spread, before) = plan.balance_before;
+        let (_spread, after) = plan.balance_after;
         out.line(&format!(
             "The fullest node would have {after:.2} times its fair share (now {before:.2})."
         ));
@@ -63,15 +67,17 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     out.dim(&format!("Nothing was changed. To do it, type the command without `plan`{force}."));
 }
 
+/// Shows what a repair has copied, dropped and purged, and the nodes that it has skipped.
 pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     let RepairStats { digests, tombstones, dropped, .. } = report.compared;
-    match report.pairs.iter().map(|pair| pair.keys).sum() {
+    let versions_sent = report.pairs.iter().map(|pair| pair.keys).sum();
+    match versions_sent {
         0 if dropped > 0 => out.lead("The replicas are equal again."),
         0 if report.left_out.is_empty() => {
             out.lead("The replicas are equal, so there is nothing to repair.")
         }
         0 => out.lead("There is nothing to repair among the nodes that responded."),
-        repaired => out.lead(&format!("Repaired {}.", counted(repaired, "version"))),
+        _ => out.lead(&format!("Repaired {}.", counted(versions_sent, "version"))),
     }
     transfers(out, &report.pairs, "version");
 
@@ -135,7 +141,8 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, verb: &str) {
     }
 }
 
-/// Lists what each node sent to each other node. Many pairs are summed up.
+/// Lists what each node sent to each other node, as in `node1 -> node4: 12 copies (..)`. If there
+/// are more than [`MAX_PAIRS`] pairs, the last line sums up the rest.
 fn transfers(out: &mut TextWriter, pairs: &[PairReport], noun: &str) {
     let shown = if pairs.len() > MAX_PAIRS { MAX_PAIRS - 1 } else { pairs.len() };
     let (listed, others) = pairs.split_at(shown);

@@ -7,6 +7,7 @@ use super::TextWriter;
 use crate::command::numbers::{counted, duration_literal, percent};
 use crate::command::settings::literal;
 
+/// Shows one setting with its meaning, or a table of several.
 pub(super) fn list(out: &mut TextWriter, settings: &[Setting]) {
     if let [setting] = settings {
         out.line(&format!("{} {}", setting.name().name(), literal(*setting)));
@@ -16,7 +17,11 @@ pub(super) fn list(out: &mut TextWriter, settings: &[Setting]) {
     let row = |setting: &Setting| {
         [setting.name().name().to_owned(), literal(*setting), meaning(*setting)]
     };
-    out.table_keeping(2, ["name", "value", "meaning"], 3, settings.iter().map(row));
+    let header = ["name", "value", "meaning"];
+    // A narrow window drops the meaning.
+    let min_columns = 2;
+    let left_aligned = header.len();
+    out.table_keeping(min_columns, header, left_aligned, settings.iter().map(row));
     out.dim("Change one with `config NAME VALUE`.");
 }
 
@@ -29,24 +34,27 @@ pub(super) fn changed(out: &mut TextWriter, change: &SettingChange) {
     if evicted > 0 {
         out.dim(&format!("The nodes evicted {}.", counted(evicted, "value")));
     }
-    // A note names the logs that could not be synced.
+    // Changing the policy syncs the logs. If some could not be synced, a note names them instead.
     if matches!(new, Setting::Sync(_)) && change.notes.is_empty() {
         out.dim("The logs were synced first, so earlier writes survive a power loss.");
     }
 }
 
+/// Shows the result of `config vnodes`, which replays the session's `commands` on a new ring. The
+/// shares are the largest that any node has of the old ring and of the new one.
 pub(super) fn replayed(
     out: &mut TextWriter,
     change: &SettingChange,
     commands: usize,
-    [before, now]: [f64; 2],
+    [old_share, new_share]: [f64; 2],
 ) {
     changed(out, change);
-    if now > 0.0 {
+    // The share is 0 if the ring has no nodes.
+    if new_share > 0.0 {
         out.line(&format!(
             "The largest share of the ring is {} (was {}).",
-            percent(now),
-            percent(before)
+            percent(new_share),
+            percent(old_share)
         ));
     }
     if commands > 0 {

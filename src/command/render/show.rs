@@ -29,15 +29,19 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
 }
 
 /// Writes a row of titles, then for each node its name, its bar, its numbers and its state.
+///
+/// The chart is built as [columns](column()), whose first cell is the title. The bars and the
+/// states have an empty title.
 fn bar_chart(out: &mut TextWriter, stats: &StatsReport) {
-    let labels = column("node", stats.nodes.iter().map(|node| node.id.clone()));
+    let names = column("node", stats.nodes.iter().map(|node| node.id.clone()));
     let states = column("", stats.nodes.iter().map(unusual_state));
     let mut numbers = number_columns(stats);
 
-    // On a narrow terminal, drop columns from the right to preserve the minimum bar length.
+    // The width of all columns but the bars, each with a gap of two spaces.
     let text_width = |numbers: &[Vec<String>]| -> usize {
-        numbers.iter().chain([&labels, &states]).map(|cells| widest(cells) + 2).sum()
+        numbers.iter().chain([&names, &states]).map(|cells| widest(cells) + 2).sum()
     };
+    // On a narrow terminal, drop columns from the right to preserve the minimum bar length.
     while out.style.terminal
         && numbers.len() > 1
         && text_width(&numbers) + MIN_BAR > out.style.width
@@ -51,14 +55,14 @@ fn bar_chart(out: &mut TextWriter, stats: &StatsReport) {
     let fullest = stats.nodes.iter().map(|node| node.keys).fold(1, u64::max);
     let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, bar_width)));
 
-    let label = widest(&labels);
-    let widths: Vec<_> = numbers.iter().map(widest).collect();
+    let name_width = widest(&names);
+    let number_widths: Vec<_> = numbers.iter().map(widest).collect();
     for (row, bar) in bars.iter().enumerate() {
         let mut cells = String::new();
-        for (column, width) in numbers.iter().zip(&widths) {
-            cells += &format!("  {:>width$}", column[row]);
+        for (values, width) in numbers.iter().zip(&number_widths) {
+            cells += &format!("  {:>width$}", values[row]);
         }
-        let line = format!("{:label$}  {bar:bar_width$}{cells}  {}", labels[row], states[row]);
+        let line = format!("{:name_width$}  {bar:bar_width$}{cells}  {}", names[row], states[row]);
         out.row(line.trim_end());
     }
 }
@@ -85,10 +89,12 @@ fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
     let mut copies = Vec::new();
     let mut primaries = Vec::new();
     for node in &stats.nodes {
+        // The copies on a node that is down cannot be counted. Its primaries are computed from the
+        // keys that the other nodes hold, which misses keys if all replicas of a range are down.
         let is_down = node.state == NodeState::Down;
-        let lacks_primaries = is_down && stats.is_partial;
+        let is_count_partial = is_down && stats.is_partial;
         copies.push(if is_down { "?".to_owned() } else { grouped(node.keys) });
-        primaries.push(if lacks_primaries { "?".to_owned() } else { grouped(node.primaries) });
+        primaries.push(if is_count_partial { "?".to_owned() } else { grouped(node.primaries) });
     }
 
     let mut columns = vec![column("copies", copies), column("primaries", primaries)];
@@ -112,8 +118,8 @@ fn unusual_state(node: &NodeReport) -> String {
     }
 }
 
-/// Returns a bar that has `bar_width` cells for `fullest` copies. A part that is not empty gets
-/// at least one cell.
+/// Returns a node's bar: its primary copies, then its other copies. The scale is `bar_width` cells
+/// for `fullest` copies, and lengths are rounded up.
 fn bar(node: &NodeReport, fullest: u64, bar_width: usize) -> String {
     let cells =
         |keys: u64| (u128::from(keys) * bar_width as u128).div_ceil(fullest.into()) as usize;
@@ -164,11 +170,12 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
         if nth == 0 {
             remarks.push("primary".to_owned());
         }
-        // `None` is less than any version, so a replica that lacks the key is out of date too.
         let is_settled = !matches!(copy.state, CopyState::Arriving | CopyState::Unknown);
+        // `None` is less than any version, so a replica that lacks the key is out of date too.
         if is_settled && copy.version < newest {
             remarks.push("out of date".to_owned());
         }
+        // An intent is the pending write of an unfinished transaction.
         match &copy.intent {
             Some(Some(new)) => remarks.push(format!("intent to put {}", escape::abbreviated(new))),
             Some(None) => remarks.push("intent to delete".to_owned()),

@@ -15,7 +15,7 @@ use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, timespan};
 use crate::command::wrap::{clipped, widest};
 
-/// A line of a list of records or values.
+/// A line of a list of records or cached values, such as `6  put apple = red  obsolete`.
 struct Row {
     number: String,
     content: String,
@@ -23,6 +23,15 @@ struct Row {
     is_dim: bool,
 }
 
+/// Renders `log`: a summary, the last records, and what a crash could lose or has lost. A record
+/// is *obsolete* if compaction can free it. The output begins like this:
+///
+/// ```text
+/// node1 has 12 records in 1 segment (757 bytes), synced through record 9.
+///   6  put apple = red    obsolete
+///   9  put fig = purple
+///  11  put apple = green  not synced
+/// ```
 pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let LogReport { node, size, progress, .. } = report;
     let synced = if report.records == 0 {
@@ -53,7 +62,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         }
         rows.push(record_row(record, remarks.join(", ")));
     }
-    list(out, rows);
+    write_rows(out, rows);
     if report.hidden > 0 {
         out.dim(&format!(
             "`log {node} --all` also shows {}.",
@@ -61,7 +70,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         ));
     }
 
-    at_risk(out, report);
+    records_at_risk(out, report);
     if let Some(loss) = &report.loss {
         lost(out, loss);
     }
@@ -108,8 +117,9 @@ fn record_row(record: &LogRecord, remark: String) -> Row {
     Row { number: grouped(record.sequence()), content: format!("{kind} {content}"), remark, is_dim }
 }
 
-/// Reports which records a crash could lose.
-fn at_risk(out: &mut TextWriter, report: &LogReport) {
+/// Reports which records a crash could lose. A record is first appended in the process's memory,
+/// then written to the operating system, and then synced to the disk.
+fn records_at_risk(out: &mut TextWriter, report: &LogReport) {
     let WalProgress { appended, written, synced } = report.progress;
     if synced >= appended {
         return;
@@ -117,11 +127,11 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
     if report.state == NodeState::Down {
         return out.line(&format!(
             "The operating system still has {}, which a restart will sync.",
-            records(synced, appended)
+            record_range(synced, appended)
         ));
     }
     if synced < written {
-        out.line(&format!("A power loss now could lose {}.", records(synced, appended)));
+        out.line(&format!("A power loss now could lose {}.", record_range(synced, appended)));
         out.dim(&match report.state {
             NodeState::Paused | NodeState::ReadOnly | NodeState::Stopped => {
                 format!("{} does not sync while it is {}.", report.node, report.state.name())
@@ -132,7 +142,7 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
     if written < appended {
         out.line(&format!(
             "Any crash now would lose {}, which only the process has.",
-            records(written, appended)
+            record_range(written, appended)
         ));
     }
 }
@@ -158,7 +168,7 @@ fn lost(out: &mut TextWriter, loss: &LogLoss) {
         counted(*count, "record"),
         grouped(*after)
     ));
-    list(out, last.iter().map(|record| record_row(record, "lost".to_owned())).collect());
+    write_rows(out, last.iter().map(|record| record_row(record, "lost".to_owned())).collect());
 }
 
 /// Reports what compaction has reclaimed and can still reclaim.
@@ -168,7 +178,7 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
         let records = counted(report.obsolete, "obsolete record");
         parts.push(format!("can free {records} ({})", bytes(report.obsolete_bytes)));
     }
-    // Compaction preserves sequence numbers.
+    // Compaction preserves sequence numbers, so each number that has no record was freed.
     let freed = report.progress.appended.saturating_sub(report.records);
     if freed > 0 {
         parts.push(format!("has freed {}", counted(freed, "record")));
@@ -179,7 +189,7 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
 }
 
 /// Formats the record range `after + 1..=last`.
-fn records(after: u64, last: u64) -> String {
+fn record_range(after: u64, last: u64) -> String {
     match last - after {
         1 => format!("record {}", grouped(last)),
         2 => format!("records {} and {}", grouped(after + 1), grouped(last)),
@@ -198,6 +208,15 @@ fn describe_policy(sync: SyncPolicy) -> String {
     }
 }
 
+/// Renders `cache`:
+///
+/// ```text
+/// node1 caches 3 of 3 values (2 hits, 4 misses, 1 eviction).
+///   1  fig = purple  most recently used
+///      and 1 more
+///   3  plum = blue   least recently used
+/// The cache is full, so plum will be evicted next.
+/// ```
 pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
     let name = &report.node;
     let CacheStats { hits, misses, evictions, entries, limit, .. } = report.stats;
@@ -235,7 +254,7 @@ fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &Cach
     if hidden > 0 {
         rows.push(value_row(oldest, stats.entries, stats.entries));
     }
-    list(out, rows);
+    write_rows(out, rows);
 
     if stats.entries >= stats.limit.capacity() {
         out.line(&format!("The cache is full, so {} will be evicted next.", key_word(&oldest.key)));
@@ -268,10 +287,10 @@ fn key_word(key: &Key) -> String {
 }
 
 /// Adds rows in three columns. The content is cut, so that the remark fits into the window.
-fn list(out: &mut TextWriter, rows: Vec<Row>) {
+fn write_rows(out: &mut TextWriter, rows: Vec<Row>) {
     let number_width = widest(rows.iter().map(|row| &row.number)).max(MIN_NUMBER_WIDTH);
     let remark_width = widest(rows.iter().map(|row| &row.remark));
-    let available = out.style.width.saturating_sub(number_width + remark_width + 4);
+    let available = out.style.width.saturating_sub(number_width + remark_width + GAPS_WIDTH);
     let content_width =
         widest(rows.iter().map(|row| &row.content)).min(available.max(MIN_CONTENT_WIDTH));
 
@@ -325,7 +344,8 @@ pub(super) fn traced(
     if !appends.is_empty() {
         out.dim(&describe_policy(*sync));
     }
-    // A session's first put often overlaps the election's fsyncs.
+    // Explain a sync that the policy did not ask for. A session's first put is often synced
+    // together with the votes of the first election.
     if *sync != SyncPolicy::Always && appends.iter().any(|append| append.synced.is_some()) {
         out.dim("A vote or a ring change can force an earlier sync.");
     }
@@ -335,6 +355,8 @@ pub(super) fn traced(
 }
 
 const MIN_NUMBER_WIDTH: usize = 3;
+/// The two spaces on each side of a row's content.
+const GAPS_WIDTH: usize = 4;
 /// The columns that a row's content keeps in the narrowest window.
 const MIN_CONTENT_WIDTH: usize = 12;
 const KEY_WIDTH: usize = 40;

@@ -1,7 +1,8 @@
-//! The responses of a real store, as [`Findings`].
+//! Converts the responses of a real store, such as etcd, into [`Findings`]: a headline, with
+//! optional remarks and a table, that can be shown as text or as JSON.
 //!
-//! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not
-//! report are null.
+//! The JSON has all the fields of a simulated cluster's response. The fields that a real store does
+//! not report are called `unknown` here, and are null.
 
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::{
@@ -95,6 +96,7 @@ fn row(node: &ServerReport, known: Vec<Figure>, unknown: &[&'static str]) -> Vec
     identity.into_iter().chain(known).chain(unknown).collect()
 }
 
+/// Describes the end of a wait for a failover: the store's leader, or else its primaries.
 fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Findings {
     let state = if !has_primaries {
         format!("The leader is {}", list(heads))
@@ -172,6 +174,7 @@ fn change_fields(report: &ServerChangeReport) -> Vec<(&'static str, Value)> {
         ("on_ring", report.on_ring.into()),
         ("replicas", report.followers.clone().into()),
     ]);
+    // A removed node has no address, and its response has more fields.
     if report.address.is_none() {
         fields.extend(with_unknown(("nodes", vec![name.clone()].into()), &["lost_keys", "lost"]));
     }
@@ -186,6 +189,7 @@ fn with_unknown(
     [known].into_iter().chain(unknown.iter().map(|field| (*field, Value::Null))).collect()
 }
 
+/// Returns findings whose text is only a headline. `fields` are for JSON.
 fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Findings {
     Findings { headline, fields, ..Findings::default() }
 }

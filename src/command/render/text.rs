@@ -1,10 +1,15 @@
 //! Human-readable output. The first line carries the result; details are dimmed.
 //!
-//! Each line of a put's output is built in a single string, because a script may print a million of
-//! them.
+//! ```text
+//! [node1] PUT apple = red
+//! Stored on node1 and node3 in 1.2 ms (node2 is down).
+//! ```
+//!
+//! [`render`] picks a function for each kind of [`Response`]. The short outputs are in this file,
+//! and the longer ones in the sibling modules.
 
 use kvsim_core::error::describe_absences;
-use kvsim_core::types::prose::{is_or_are, list as listed};
+use kvsim_core::types::prose::{is_or_are, list};
 use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::{
     AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport,
@@ -25,7 +30,8 @@ use crate::command::response::{
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 
-/// Enough for most lines of a put.
+/// The capacity to reserve for a line of a put's output. Each line is built in a single string,
+/// because a script may print a million of them.
 const LINE_BYTES: usize = 160;
 
 /// Returns the text of a response.
@@ -87,7 +93,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Where { key, placement, verbose } => {
             ring::placement(out, key, placement, *verbose)
         }
-        Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
+        Response::Keys { keys, .. } => rows_and_count(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
@@ -150,7 +156,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Timing { on: true } => out.line("Timing is on."),
         Response::Timing { on: false } => out.line("Timing is off."),
         Response::History(lines) => {
-            list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}"))
+            rows_and_count(out, lines, "line", |(number, line)| format!("{number:>5}  {line}"))
         }
         Response::Dumped { size, .. } => dumped(out, *size),
         Response::Help(subject) => help_text(out, *subject),
@@ -158,7 +164,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
         Response::Marked { solved, exercises, unsolved, missing } => {
-            marked(out, *solved, *exercises, unsolved, missing)
+            exercise_results(out, *solved, *exercises, unsolved, missing)
         }
         Response::Demonstrated(lines) => demonstrated(out, lines),
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
@@ -214,7 +220,7 @@ fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
     out.dim(what);
 }
 
-fn marked(
+fn exercise_results(
     out: &mut TextWriter,
     solved: usize,
     exercises: usize,
@@ -243,7 +249,7 @@ fn lists_no_nodes(response: &Response) -> bool {
 
 fn put(out: &mut TextWriter, put: &PutResponse) {
     put_line(out, put);
-    write_details(out, "Stored", &put.report);
+    put_or_delete_details(out, "Stored", &put.report);
 }
 
 /// Writes one key of `mput`, and returns how long its put took.
@@ -257,7 +263,7 @@ fn mput_key(out: &mut TextWriter, put: &PutResponse) -> Duration {
 /// size is added.
 fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Duration {
     let shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
-    let mut line = write_heading("PUT", report);
+    let mut line = put_or_delete_heading("PUT", report);
     line.extend([" = ", &shown]);
     let is_cut = shown.len() < value.len() || shown.len() < escape::printable(value).len();
     if is_cut {
@@ -268,15 +274,16 @@ fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutRespons
 }
 
 fn deleted(out: &mut TextWriter, report: &WriteReport) {
-    let mut heading = write_heading("DEL", report);
+    let mut heading = put_or_delete_heading("DEL", report);
     if !report.existed {
         heading += " (it was not there)";
     }
     out.line(&heading);
-    write_details(out, "Deleted", report);
+    put_or_delete_details(out, "Deleted", report);
 }
 
-fn write_heading(operation: &str, report: &WriteReport) -> String {
+/// Returns a heading such as `[node1] PUT apple`, with the first node that has stored the write.
+fn put_or_delete_heading(operation: &str, report: &WriteReport) -> String {
     let mut heading = String::with_capacity(LINE_BYTES);
     heading.extend([
         "[",
@@ -290,7 +297,7 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
 }
 
 /// Writes a line such as `Stored on node1 and node3 in 1.2 ms (node2 is down).`
-fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
+fn put_or_delete_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let stored_on = report.stored_on();
     // A real store may count its acknowledgements without naming them.
     let unnamed = report.needed.saturating_sub(report.acks.len());
@@ -299,21 +306,22 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     if unnamed > 0 {
         line += &format!("{} and {unnamed} more", stored_on.join(", "));
     } else {
-        line += &listed(&stored_on);
+        line += &list(&stored_on);
     }
     line.extend([" in ", &timespan(report.took.into())]);
 
-    let is_complete = unnamed == 0 && out.base == TimeBase::Virtual;
-    let left_out = left_out(report, &stored_on, is_complete);
-    if !left_out.is_empty() {
-        line += &format!(" ({left_out})");
+    // Only the simulator also knows the replicas that stored the write after the response.
+    let knows_all_copies = unnamed == 0 && out.base == TimeBase::Virtual;
+    let reasons = why_not_stored(report, &stored_on, knows_all_copies);
+    if !reasons.is_empty() {
+        line += &format!(" ({reasons})");
     }
     line.push('.');
 
     let hinted: Vec<&str> =
         report.hinted.iter().map(|name| &**name).filter(|name| !stored_on.contains(name)).collect();
     if !hinted.is_empty() {
-        line += &format!(" Kept a hint for {}.", listed(&hinted));
+        line += &format!(" Kept a hint for {}.", list(&hinted));
     }
     let is_below_quorum = report.needed < Level::Quorum.need(report.replicas.len());
     if is_below_quorum && stored_on.len() > report.needed {
@@ -327,9 +335,9 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     faults::skew_retry(out, report);
 }
 
-/// Says why some replicas are not among those `stored_on`. Unless the report `is_complete`, a
-/// healthy replica may just not have been waited for.
-fn left_out(report: &WriteReport, stored_on: &[&str], is_complete: bool) -> String {
+/// Says why some replicas are missing from `stored_on`. A healthy replica is mentioned only if the
+/// report `knows_all_copies`, because otherwise it may have stored the write after the response.
+fn why_not_stored(report: &WriteReport, stored_on: &[&str], knows_all_copies: bool) -> String {
     let mut unreachable = Vec::new();
     let mut dead = Vec::new();
     let mut unconfirmed = Vec::new();
@@ -338,7 +346,7 @@ fn left_out(report: &WriteReport, stored_on: &[&str], is_complete: bool) -> Stri
             unreachable.push(absence.clone());
         } else if report.hinted.contains(name) {
             dead.push(&**name);
-        } else if is_complete {
+        } else if knows_all_copies {
             unconfirmed.push(&**name);
         }
     }
@@ -348,10 +356,10 @@ fn left_out(report: &WriteReport, stored_on: &[&str], is_complete: bool) -> Stri
         clauses.push(describe_absences(&unreachable));
     }
     if !dead.is_empty() {
-        clauses.push(format!("{} {} marked as dead", listed(&dead), is_or_are(dead.len())));
+        clauses.push(format!("{} {} marked as dead", list(&dead), is_or_are(dead.len())));
     }
     if !unconfirmed.is_empty() {
-        clauses.push(format!("no confirmation from {} yet", listed(&unconfirmed)));
+        clauses.push(format!("no confirmation from {} yet", list(&unconfirmed)));
     }
     clauses.join(", and ")
 }
@@ -392,20 +400,20 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
         }
     }
 
-    let mut line = format!("Read from {} in {}.", listed(&from), timespan(read.took.into()));
+    let mut line = format!("Read from {} in {}.", list(&from), timespan(read.took.into()));
     if !read.repaired.is_empty() {
-        line += &format!(" Repaired {}.", listed(&read.repaired));
+        line += &format!(" Repaired {}.", list(&read.repaired));
     }
     out.dim(&line);
 }
 
-/// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its
-/// duration.
+/// Writes each key of `mput` or `mget`, then the totals. `write_key` writes the output for one
+/// successful request, and returns how long that request took.
 fn key_results<T>(
     out: &mut TextWriter,
     results: &[KeyResult<T>],
     verb: &str,
-    write: fn(&mut TextWriter, &T) -> Duration,
+    write_key: fn(&mut TextWriter, &T) -> Duration,
 ) {
     let mut succeeded = 0;
     let mut took = Duration::ZERO;
@@ -413,7 +421,7 @@ fn key_results<T>(
         match result {
             Ok(report) => {
                 succeeded += 1;
-                took += write(out, report);
+                took += write_key(out, report);
             }
             Err(error) => out.failure(&error.clone().context(escape::word(key))),
         }
@@ -455,6 +463,7 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
     }
 }
 
+/// Writes the outcome of `kill`. The `orphans` are the requests that the node was coordinating.
 fn killed(
     out: &mut TextWriter,
     name: &str,
@@ -496,15 +505,16 @@ fn restarted(out: &mut TextWriter, name: &str, records: u64) {
 }
 
 fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
-    for command in commands.iter().take(MAX_UNDONE) {
+    for command in commands.iter().take(MAX_TRAVELLED) {
         out.row(&format!("{verb}: {command}"));
     }
-    if commands.len() > MAX_UNDONE {
-        let more = commands.len() - MAX_UNDONE;
+    if commands.len() > MAX_TRAVELLED {
+        let more = commands.len() - MAX_TRAVELLED;
         out.dim(&format!("and {}", counted(more as u64, "more command")));
     }
 }
 
+/// Writes the current time, and the requests in flight if there are any.
 fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
     if requests.is_empty() {
         out.line(&format!("The time is now {}.", clock(now)))
@@ -516,7 +526,7 @@ fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
 fn events(out: &mut TextWriter, events: &[EventReport]) {
     let width =
         events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
-    list(out, events, "event", |EventReport { at, node, kind, detail }| {
+    rows_and_count(out, events, "event", |EventReport { at, node, kind, detail }| {
         let name = node.as_deref().unwrap_or("-");
         format!("{}  {name:<width$}  {kind:<9} {detail}", precise_clock(*at)).trim_end().to_owned()
     });
@@ -548,7 +558,8 @@ fn help_text(out: &mut TextWriter, subject: HelpSubject) {
     for line in help::text(subject, out.style.width) {
         out.line(&line);
     }
-    // Live nodes lack some commands. Engine help is never wrapped in `Live`.
+    // On kvsim's live nodes, add the commands that only the simulator has. The help for other
+    // engines is not wrapped in `Response::Live`, so it does not get these lines.
     if out.base == TimeBase::Wall {
         for line in help::simulated_only(subject, out.style.width) {
             out.line(&line);
@@ -557,12 +568,12 @@ fn help_text(out: &mut TextWriter, subject: HelpSubject) {
 }
 
 /// Writes a row for each item, then their number.
-fn list<T>(out: &mut TextWriter, items: &[T], noun: &str, row: impl Fn(&T) -> String) {
+fn rows_and_count<T>(out: &mut TextWriter, items: &[T], noun: &str, row: impl Fn(&T) -> String) {
     for item in items {
         out.row(&row(item));
     }
     out.dim(&counted(items.len() as u64, noun));
 }
 
-/// The most undone commands that `back` lists.
-const MAX_UNDONE: usize = 10;
+/// The most commands that time travel lists as undone or redone.
+const MAX_TRAVELLED: usize = 10;

@@ -8,10 +8,9 @@ use super::ring::MAX_TOKENS;
 use crate::command::numbers::duration_literal;
 use crate::command::response::{NodeResult, PutResponse, Response};
 
-/// A suggestion, which a session shows once.
+/// A suggestion. A session shows only the first tip of each subject.
 #[derive(Debug)]
 pub(crate) struct Tip {
-    /// Tips with the same subject count as one.
     pub subject: &'static str,
     /// The suggestion. Each command in it works on the cluster as it is.
     pub text: String,
@@ -54,7 +53,8 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             Some(Tip::new("kill zone", text))
         }
         Response::ClientsStarted { options, .. } => Some(clients_tip(options.duration)),
-        // Only the clients of a simulated cluster count stale reads.
+        // The report has `stale` only if the cluster is simulated, and `busiest` only if its nodes
+        // have a capacity.
         Response::ClientsEnded(report)
             if report.stale.is_some() && report.total.busiest.is_none() =>
         {
@@ -72,6 +72,7 @@ fn ring_change_tip(result: &AdminResult) -> Option<Tip> {
             let text = "run `fill 1000` before the next `addnode`, to see how few keys move";
             Some(Tip::new("join", text))
         }
+        // The response has compared the change with hash mod N.
         AdminResult::Added(report) | AdminResult::Removed(report)
             if report.new_primaries.is_some() =>
         {
@@ -99,7 +100,8 @@ fn is_killed(node: &NodeResult) -> bool {
     matches!(node.result, Ok(Response::Killed { .. } | Response::PowerLost { .. }))
 }
 
-/// Explains the node in brackets, and the quorum.
+/// Explains the node in the heading `[node1] PUT apple`, and why the put did not wait for all
+/// replicas. Returns `None` if it did wait for all, or if a replica had a problem.
 fn put_tip(report: &WriteReport) -> Option<Tip> {
     let primary = report.replicas.first()?;
     let is_healthy =
@@ -132,6 +134,7 @@ fn fault_tip(fault: &Fault) -> Option<Tip> {
         Fault::Slow { .. } => {
             ("slow", "try `put apple red` with and without `--consistency all`".to_owned())
         }
+        // Clocks follow a version that is ahead of their time only up to `MAX_AHEAD`.
         Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
             ("skew", "`lesson 15` shows how a wrong clock can lose writes".to_owned())
         }

@@ -1,5 +1,14 @@
 //! The verdict on a history: whether it is linearizable, its anomalies, and a diagram of each
 //! proof.
+//!
+//! A [`Proof`] is a set of operations on one key whose results no order can explain. Its diagram
+//! has a bar for each operation:
+//!
+//! ```text
+//! line  client  operation   time →
+//!    1       1  write red   ├───┤
+//!    3       2  read (nil)          ├───┤
+//! ```
 
 use console::{Alignment, pad_str};
 use kvsim_core::types::Value;
@@ -57,7 +66,9 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
 
     metrics::conflict_count(out, verdict.anomalies.conflicts.unwrap_or(0));
     let Anomalies { lost_writes, stale_reads, .. } = verdict.anomalies;
-    if verdict.observations > 0 || lost_writes > 0 || stale_reads > 0 {
+    // If no operation has revealed a value, then finding no anomalies would mean nothing.
+    let has_seen_values = verdict.observations > 0;
+    if has_seen_values || lost_writes > 0 || stale_reads > 0 {
         anomalies(out, &verdict.anomalies, verdict.done_writes);
     }
     for proof in &verdict.violations {
@@ -171,7 +182,8 @@ pub(crate) struct ProofDiagram<'a> {
     pub claim: String,
     /// The operations to draw, sorted by start.
     pub rows: Vec<&'a RecordedOp>,
-    /// Their start and end ticks, sorted and deduplicated.
+    /// The ticks at which they start and end, sorted and deduplicated. A tick is a position in the
+    /// order of the history's events, not a time.
     pub ticks: Vec<u64>,
 }
 
@@ -188,8 +200,8 @@ impl ProofDiagram<'_> {
             }
         };
 
-        // Long proofs consist mostly of indeterminate writes, so sort those to the end, where they
-        // are cut off first. The sort is stable, so reversing keeps the last of each kind.
+        // Choose the rows of a long proof, which consists mostly of indeterminate writes. Prefer
+        // operations with a known outcome, and then later operations (the sort is stable).
         let mut rows: Vec<&RecordedOp> = operations.iter().rev().collect();
         rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
@@ -232,7 +244,8 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let [line_width, client_width, action_width] = [&lines, &clients, &actions].map(widest);
 
     let width = out.style.width.min(TEXT_WIDTH);
-    let space_beside = width.saturating_sub(line_width + client_width + action_width + 6);
+    // Two spaces follow each of the three columns.
+    let space_beside = width.saturating_sub(line_width + client_width + action_width + 3 * 2);
     // In a narrow window each bar gets a line of its own.
     let ticks = proof.ticks.len();
     let fits_beside = space_beside >= ticks.max(AXIS.chars().count());
@@ -302,7 +315,7 @@ const AXIS: &str = "time →";
 const MAX_NAMED_KEYS: usize = 5;
 /// The most operations in a diagram, so that it fits a screen.
 const MAX_ROWS: usize = 12;
-/// The most columns between two moments.
+/// The most columns between two ticks.
 const MAX_STEP: usize = 4;
 
 #[cfg(test)]

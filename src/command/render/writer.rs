@@ -12,7 +12,8 @@ use crate::command::wrap::{fold, widest};
 /// The properties of the output stream.
 #[derive(Clone, Copy, Debug)]
 pub struct TextStyle {
-    /// True for a terminal. Values are then escaped too, and long lines are folded.
+    /// True for a terminal. Long lines are then folded, and stored values are escaped like all
+    /// other text.
     pub terminal: bool,
     /// True if colour may be used.
     pub color: bool,
@@ -34,6 +35,7 @@ impl Default for TextStyle {
 pub struct TextWriter {
     bytes: Vec<u8>,
     pub(super) style: TextStyle,
+    /// Whether the durations in the response are virtual or wall-clock times.
     pub(super) base: TimeBase,
 }
 
@@ -63,7 +65,8 @@ impl TextWriter {
         self.sentence(Style::new(), text);
     }
 
-    /// Adds a line after an ASCII `prefix`. If it is folded, the rest aligns with its start.
+    /// Adds `text` after an ASCII `prefix`. If the line is folded, the further lines are indented
+    /// to the start of `text`.
     pub(super) fn hanging(&mut self, prefix: &str, text: &str) {
         let line = format!("{prefix}{text}");
         if !self.style.terminal {
@@ -140,24 +143,24 @@ impl TextWriter {
         }
     }
 
-    /// Adds a table without borders. The first `labels` columns are aligned left, the others right.
+    /// Adds a table without borders. The first `label_columns` are aligned left, the others right.
     ///
     /// On a narrow terminal, columns are dropped from the right and listed below the table.
     pub(super) fn table<const N: usize>(
         &mut self,
         header: [&str; N],
-        labels: usize,
+        label_columns: usize,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
-        self.table_keeping(MIN_COLUMNS, header, labels, rows);
+        self.table_keeping(MIN_COLUMNS, header, label_columns, rows);
     }
 
-    /// Adds a [table](TextWriter::table) that keeps `min_columns` in the narrowest window.
+    /// Adds a [table](TextWriter::table) that never drops its first `min_columns` columns.
     pub(crate) fn table_keeping<const N: usize>(
         &mut self,
         min_columns: usize,
         header: [&str; N],
-        labels: usize,
+        label_columns: usize,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
         let rows: Vec<[String; N]> =
@@ -176,7 +179,7 @@ impl TextWriter {
             // `zip` leaves out the columns whose widths were removed.
             let mut cells = Vec::with_capacity(widths.len());
             for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                let side = if column < labels { Alignment::Left } else { Alignment::Right };
+                let side = if column < label_columns { Alignment::Left } else { Alignment::Right };
                 cells.push(pad_str(cell, *width, side, None));
             }
             self.row(cells.join("  ").trim_end());
@@ -198,6 +201,7 @@ impl TextWriter {
         }
     }
 
+    /// Adds a line of text that is already escaped.
     fn styled(&mut self, style: Style, text: &str) {
         let line = if self.style.color { &format!("{style}{text}{style:#}") } else { text };
         self.raw(line.as_bytes());

@@ -1,4 +1,8 @@
 //! Batch operations, which share one WAL commit per server among many keys.
+//!
+//! A batch runs in chunks of [`CHUNK`] keys. Before it writes a chunk, it waits for transactions
+//! and updates that have [reserved](super::reservations) one of the keys. Then it locks the keys'
+//! [stripes](super::locks::LockStripes), which are the store's key locks. Reads do neither.
 
 use std::collections::BTreeSet;
 
@@ -119,6 +123,7 @@ impl KeyValueStore {
             let reads = inner.get_all(chunk, CacheMode::Peek, |op| inner.visible(op));
             let old_entries: Vec<_> = reads.into_iter().collect::<Result<_, _>>()?;
 
+            // A key needs no tombstone if the read has proved it absent.
             let puts = chunk.iter().zip(&old_entries).filter_map(|(key, old)| {
                 let tombstone = inner.tombstone_if_needed(old.is_some())?;
                 Some((key.clone(), tombstone))
@@ -162,6 +167,6 @@ impl KeyValueStore {
     }
 }
 
-/// Operations per round: enough to amortize a WAL write, few enough to hold stripes and buffers
+/// Keys per chunk: enough to amortize a WAL write, few enough to hold stripes and buffers
 /// only briefly.
 const CHUNK: usize = 256;

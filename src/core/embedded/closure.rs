@@ -1,4 +1,5 @@
-//! Runs the user's transaction or update closure, and remembers its first failed step.
+//! Runs the user's transaction or update closure, and remembers its first failed *step*: a read or
+//! a write that the closure makes.
 //!
 //! A closure may run several times, and only its last run counts. A direct call on the store would
 //! escape that run: a read would not be validated, and a write would take effect on every retry. So

@@ -8,11 +8,14 @@
 //! deliver the held replies <-- commit each touched WAL once
 //! ```
 //!
-//! Replies that depend on a WAL are held back until the commit. So a put costs one write per
-//! replica, and a batch shares those writes.
+//! To *stage* a request, a replica applies it and buffers its WAL records. The reply is held back
+//! until that WAL is committed. One pass through the loop is a *round*. A put costs one WAL write
+//! per replica, and the operations of a batch share those writes.
+//!
+//! An operation's *plan* names the replicas to ask, and how many must reply. Replicas refuse an
+//! operation that was planned with an old topology, and the operation then plans again.
 //!
 //! Threads contend only on replica locks. The topology and the node table are swapped atomically.
-//! Replicas refuse an operation that was planned with an old topology, and it replans.
 
 mod change;
 mod commit_round;
@@ -72,7 +75,8 @@ impl InlineDriver {
         &self.clock
     }
 
-    /// Returns how often a write has missed one of its replicas. A write is counted before it ends.
+    /// Returns how often a write has missed one of its replicas. Each miss is counted before its
+    /// write returns.
     pub(crate) fn missed(&self) -> u64 {
         self.missed.load(Ordering::Relaxed)
     }
@@ -111,9 +115,11 @@ impl InlineDriver {
         }
     }
 
-    /// Starts and runs operations with shared commits, and maps each through `finish`.
+    /// Starts the operations that `starts` yields, and runs them with shared commits. Returns the
+    /// result of `finish` for each one, in order.
     ///
-    /// If an operation has no plan, neither it nor any later one is run.
+    /// If an operation has no plan, neither it nor any later one is run, and `finish` gets the same
+    /// error for each of them.
     pub(crate) fn start_and_run<T>(
         &self,
         mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,

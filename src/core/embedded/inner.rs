@@ -1,4 +1,12 @@
 //! The state that all clones of a store share, and the path from a call to its result.
+//!
+//! A put or a get takes three steps:
+//!
+//! 1. The driver starts it with a *plan*: the replicas to ask, and how many must reply. If there
+//!    are too few servers, the result is [`NoPlan`].
+//! 2. [`StoreInner::run`] drives it to its outcome, on the calling thread.
+//! 3. [`StoreInner::stored`] turns the outcome of a put into a result. [`StoreInner::found`] and
+//!    [`StoreInner::visible`] do so for a get.
 
 use std::slice;
 
@@ -26,8 +34,8 @@ pub struct StoreInner {
     pub settings: StoreSettings,
     pub stripes: LockStripes,
     pub reservations: Reservations,
-    /// Committing transactions hold this lock shared. A clear, or a get that finds an intent, takes
-    /// it exclusively to wait for them.
+    /// Committing transactions hold this lock shared. A clear takes it exclusively to wait for
+    /// them, and so does a get that finds an *intent*: a transaction's pending write.
     pub commits: RwLock<()>,
     pub ring_lock: RingLock,
     /// The files of all servers.
@@ -38,7 +46,8 @@ pub struct StoreInner {
     pub owner: OwnerProcess,
     /// The problems that recovery found.
     pub notes: Vec<String>,
-    /// The epoch in which a full count found every key fully replicated.
+    /// The epoch in which a full count last found every key on all of its replicas; `u64::MAX`
+    /// before the first. In that epoch, keys can be counted from the servers' totals.
     pub complete_at: AtomicU64,
     /// The progress of the current ring change, in percent.
     pub progress: AtomicU8,
@@ -108,7 +117,7 @@ impl StoreInner {
         Entry::new(value, version, ttl.map(|ttl| version.time + ttl))
     }
 
-    /// Writes one entry. The caller must hold the key's stripe.
+    /// Writes one entry. The caller must hold the key's lock in `stripes`.
     #[inline]
     pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
         let mut put = self.driver.start_put(key, entry, self.settings.write_level);
@@ -122,7 +131,8 @@ impl StoreInner {
         self.visible(self.run(&mut get))
     }
 
-    /// Runs one operation in place: it is too large to be moved on a hot path.
+    /// Runs one operation to its outcome. It is borrowed, because it is too large to be moved on a
+    /// hot path.
     #[inline]
     pub fn run<'a>(&self, started: &'a mut Result<RunningOp, NoPlan>) -> FinishedOp<'a> {
         let op = started.as_mut().map_err(|no_plan| *no_plan)?;
@@ -223,11 +233,11 @@ impl Drop for StoreInner {
                 let _ = store.sync();
                 let _ = store.log_close(now);
             }
-            // After a failed open, the WAL still names an earlier boot, which the next recovery
-            // must see.
+            // While writes are acknowledged without an fsync, the WAL holds the machine's boot id,
+            // so that recovery can tell if the machine went down. Erase the id, but only if it is
+            // this boot's: after a failed open, the next recovery must still see the earlier one.
             if store.boot() == self.settings.boot {
-                // This marks a clean shutdown: a WAL that ends with it is complete, even without an
-                // fsync.
+                // A WAL that ends with this record is complete, even without an fsync.
                 let position = store.log_boot(None);
                 if may_sync {
                     let _ = store.sync();
@@ -237,8 +247,8 @@ impl Drop for StoreInner {
             }
         }
 
-        // If the open failed before checking every WAL against its mark, there are no servers. Keep
-        // the old marks then.
+        // The next open compares each WAL with its saved synced position, or *mark*. If this open
+        // failed before it had compared them all, there are no servers, and the old marks stay.
         if may_sync && self.driver.nodes().iter().next().is_some() {
             self.save_marks();
             self.note_closed();

@@ -1,4 +1,8 @@
 //! Counts, lists and iterates over the keys of all servers.
+//!
+//! Each key is on several servers, and its newest version decides whether it is *visible*: whether
+//! it has a value that is not deleted, expired or cleared. A *clear* deletes all versions up to the
+//! topology's `cleared_before`.
 
 use std::collections::HashMap;
 use std::vec;
@@ -40,7 +44,8 @@ pub struct Iter {
     last: Option<Key>,
     /// True if another page follows.
     more: bool,
-    /// True if the store has refused the last call of `next`.
+    /// True if the last call of `next` found that the store may not be used, as inside a
+    /// transaction or update closure.
     is_refused: bool,
 }
 
@@ -87,8 +92,8 @@ impl KeyValueStore {
     }
 
     fn scan(&self, call: &'static str, prefix: Vec<u8>) -> Iter {
-        // The first item reports a refusal. But a closure that only makes the iterator must fail
-        // too.
+        // Inside a transaction or update closure, `enter` makes that transaction or update fail,
+        // even if the iterator is never used. The error can be dropped, because `next` reports it.
         let _ = self.enter(call);
         Iter {
             store: self.clone(),
@@ -195,8 +200,9 @@ impl Iterator for Iter {
     type Item = Result<(Vec<u8>, Vec<u8>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        // Yield the error only once, or a loop that skips errors would never end. No key is
-        // consumed, so the iterator can continue after the closure.
+        // `enter` fails inside a transaction or update closure. Yield that error only once, or a
+        // loop that skips errors would never end. No key is consumed, so the iterator can continue
+        // once the closure has returned.
         if let Err(error) = self.store.enter("iter") {
             if self.is_refused {
                 return None;
@@ -230,8 +236,11 @@ impl Iterator for Iter {
     }
 }
 
-/// Counts the keys with a visible value. Once a count has found all copies in place, later ones
-/// only add up the servers' totals, until the ring changes, a server fails or a key gets a TTL.
+/// Counts the keys with a visible value.
+///
+/// If every key is on all its replicas, the count is the number of values on all servers, divided
+/// by the replicas per key. Only a full scan can show that this holds. Later counts then use the
+/// division, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
     // Use the servers' totals if this epoch is known to have every copy in place.
     let totals = ValueTotals::count(inner);
@@ -253,9 +262,9 @@ pub fn count(inner: &StoreInner) -> u64 {
         }
     });
 
-    // Record it if the totals would have given the same count. They are higher if a server still
-    // has a value of a deleted key. Read them again, in case a write or a ring change raced with
-    // the count.
+    // Allow the division in this epoch if it would have given the same count. It gives too much if
+    // a server still has a value of a deleted key. Read the totals again, in case a write or a ring
+    // change raced with the scan.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
@@ -277,7 +286,8 @@ struct ValueTotals {
 }
 
 impl ValueTotals {
-    /// Returns `None` while a write may miss one of its servers, and while keys may expire.
+    /// Adds up the servers' counters. Returns `None` if they cannot give the number of keys: during
+    /// a ring change or a failure, when a write may miss a server, or while keys may expire.
     fn count(inner: &StoreInner) -> Option<ValueTotals> {
         let topology = inner.driver.topology();
         let nodes = inner.driver.nodes();
@@ -358,7 +368,7 @@ fn summarize(
     });
 }
 
-/// The keys of one slice. Their top bits are all the same, so the hash is rotated by 32 bits.
+/// The keys of one slice. Their tokens share the top byte, so [`ByToken`] rotates them by 32 bits.
 type KeySummaries = HashMap<Token, KeySummary, ByToken<32>>;
 
 /// The state of one key on all servers together.

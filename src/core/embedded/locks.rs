@@ -1,8 +1,8 @@
 //! The store's locks: striped key locks, and the ring lock.
 //!
 //! None of them guards data, so a thread that panics while it holds one leaves nothing half done,
-//! and poisoning is ignored. A ring change that panicked is found in the topology, and resumed from
-//! there.
+//! and poisoning is ignored. If a ring change panics, the topology still records it, and the change
+//! is resumed from there.
 //!
 //! None of them may be held while user code runs: a closure, an iterator, `AsRef`, `From` or
 //! `Drop`. That code could deadlock by waiting for a thread that needs the lock.
@@ -69,7 +69,8 @@ impl LockStripes {
     }
 }
 
-/// Uses the low bits, because the table's shards use the high ones.
+/// Returns the index of the lock for `token`. It uses the token's low bits, because the high bits
+/// already choose the key's shard in a replica's table.
 fn stripe(token: Token) -> usize {
     token.0 as usize % STRIPES
 }
@@ -82,18 +83,23 @@ fn one_per_stripe(tokens: impl IntoIterator<Item = Token>) -> impl Iterator<Item
     tokens.into_iter()
 }
 
-/// Serializes ring changes.
+/// Serializes ring changes, and keeps them apart from the background repair.
+///
+/// A *caller* is a thread that has called a method of the store, such as `add_server`. There are
+/// two mutexes so that [`RingLock::try_lock`] fails only because of another caller, and never
+/// because of the background repair.
 #[derive(Debug, Default)]
 pub struct RingLock {
     /// Held by one caller at a time. Another caller waits for it, or is refused.
     callers: Mutex<()>,
-    /// Held by that caller or by the background repair. Callers always wait for this lock.
+    /// Held by the holder of `callers`, or by the background repair. Callers always wait for it.
     ring: Mutex<()>,
 }
 
 /// Holds the ring lock until it is dropped.
 pub struct RingGuard<'a> {
     _ring: MutexGuard<'a, ()>,
+    /// `None` for the background repair.
     _caller: Option<MutexGuard<'a, ()>>,
 }
 

@@ -67,7 +67,8 @@ impl Drop for StoreHandle {
     fn drop(&mut self) {
         let threads = mem::take(&mut self.threads);
         if !self.inner.owner.is_current() {
-            // The threads do not exist in a forked child, so it must neither join nor detach them.
+            // This process is a forked child. It has none of the threads, so it must neither join
+            // nor detach them.
             mem::forget(threads);
             return;
         }
@@ -86,7 +87,8 @@ fn maintain_wals(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {
         for _ in 0..MAINTENANCE_STEPS {
-            // A search for work locks every shard, so it is not repeated.
+            // Continue only while a compaction runs. Otherwise the next step would search for one
+            // to start, which locks every shard.
             if replica.store().maintain(now).is_err() || !replica.store().is_compacting() {
                 break;
             }

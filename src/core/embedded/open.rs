@@ -1,15 +1,22 @@
 //! Opens a store: in memory, or on a directory, which is recovered first.
 //!
-//! ```text
-//! replay the WALs --> fence with the newest topology --> resume a ring change or clear
-//!                 --> hand off foreign data --> restore lost data --> repair (after a crash)
-//!                 --> finish interrupted transactions
-//! ```
+//! Each server has a subdirectory with its WAL, which holds the last topology that the server
+//! adopted. Recovery has three parts:
 //!
-//! The WALs are the source of truth. Each holds the last topology that its server adopted, and the
-//! newest one wins. A server directory that this topology does not name is left over from a removal
-//! or an unpublished join, and is moved aside. The repair is needed because an interrupted write
-//! may have reached only some replicas.
+//! 1. [`StoreRecovery::open_all`] replays the WALs. The newest topology in any of them decides
+//!    which servers the store has.
+//! 2. [`recover`] installs those servers. Any other subdirectory is left over from a removal or an
+//!    unpublished join, and is moved aside.
+//! 3. [`StoreInner::finish_recovery`] finishes interrupted work, and restores lost data.
+//!
+//! An intact WAL may still be the wrong one. Three records from the previous run detect that:
+//!
+//! - The *marks* say how far each WAL was fsynced. A WAL that ends before its mark was rolled back,
+//!   for example to a backup, so its server is restored from the other replicas.
+//! - The *shutdown marker* says where each WAL ended at a clean shutdown. A WAL that has grown
+//!   since comes from a copy of the store's directory, and fails the open.
+//! - The machine's *boot id* is in each WAL that may lack an fsync of acknowledged writes. If the
+//!   machine has rebooted since, those writes may be lost, so the server is restored.
 
 use std::path::Path;
 
@@ -64,7 +71,7 @@ pub fn on_disk(
     directory.refuse_live_node()?;
     directory.check_flags(given_replicas, given_vnodes)?;
     if directory.is_new {
-        // The store begins without servers, so there is nothing to wait for.
+        // Creation ends once the first servers have their WALs, but a store begins without any.
         directory.finish_creation()?;
     }
 
@@ -84,29 +91,10 @@ pub fn recover(mut inner: StoreInner, names: &[String]) -> Result<StoreInner, Er
         recovery.closed = directory.closed_wals()?;
     }
 
-    // Replay each WAL. An incomplete one is an error only if it turns out to be needed.
-    let mut incomplete = IncompleteWals::default();
-    for name in names {
-        if let Err(error) = recovery.open(&mut inner, name) {
-            incomplete.defer(name, error)?;
-        }
-    }
+    let newest = recovery.open_all(&mut inner, names)?;
 
-    // The newest topology in any WAL decides which servers the store has.
-    let newest = recovery.topologies.iter().max_by_key(|topology| topology.epoch());
-    let newest = newest.cloned().unwrap_or_else(|| inner.topology());
-    let members = newest.nodes();
-    let members: Vec<&str> = members.iter().map(|member| &*member.name).collect();
-    incomplete.refuse_needed(&members)?;
-    recovery.orphans.extend(incomplete.into_names());
-    if recovery.topologies.is_empty() {
-        recovery.expect_empty_store(&inner)?;
-    }
-    recovery.open_joiner(&mut inner, &newest)?;
-    recovery.replace_missing(&mut inner, &newest)?;
-
-    // The WALs are about to grow. If the clean-shutdown marker stayed, they would look foreign
-    // after a crash.
+    // The WALs are about to grow. If the shutdown marker stayed, then after a crash they would seem
+    // to come from a copy.
     if let Some(directory) = &inner.directory {
         directory.forget_closed()?;
     }
@@ -126,8 +114,8 @@ pub fn recover(mut inner: StoreInner, names: &[String]) -> Result<StoreInner, Er
     }
 
     // A full disk does not fail the open, because the data can still be read.
-    let was_closed = recovery.closed.is_known();
-    let note = match inner.finish_recovery(&newest, recovery.cleared_before, was_closed) {
+    let is_clean = recovery.closed.is_known();
+    let note = match inner.finish_recovery(&newest, recovery.cleared_before, is_clean) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         result => result?,
     };
@@ -167,9 +155,8 @@ impl StoreInner {
         directory::wal_identity(cluster_uid, name)
     }
 
-    /// Saves each WAL's synced position, so that the directory can act as a
-    /// [witness](crate::protocol::witness). Errors are ignored, because stale marks only detect
-    /// fewer rollbacks.
+    /// Saves each WAL's mark, so that the next open can [detect](crate::protocol::witness) a
+    /// rollback. Errors are ignored, because stale marks only detect fewer rollbacks.
     pub fn save_marks(&self) {
         let Some(directory) = &self.directory else { return };
         let mut marks = Witness::default();
@@ -182,8 +169,7 @@ impl StoreInner {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Writes the clean-shutdown marker, which records where each WAL ends. The store must write
-    /// nothing afterwards.
+    /// Writes the shutdown marker. The store must write nothing afterwards.
     pub fn note_closed(&self) {
         let Some(directory) = &self.directory else { return };
         let topology = self.topology();
@@ -196,28 +182,30 @@ impl StoreInner {
         directory.note_closed(&wals.collect(), None);
     }
 
-    /// Opens a replica at the store's topology. During recovery that is the empty one, which
-    /// changes nothing.
+    /// Opens a replica at the store's topology. During recovery the store's topology is still
+    /// empty, so the replica keeps the one in its WAL.
     fn open_replica(&self, node: NodeId, name: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
         let uid = self.wal_identity(name).uid;
         Replica::open(disk, node, name, uid, self.settings.store(), self.topology(), cache)
     }
 
-    /// Records this boot in the replica's WAL. That must precede the first acknowledged write.
+    /// Updates the boot id in the replica's WAL, and marks the replica as recovering if the WAL had
+    /// another one. Call it before the replica acknowledges a write.
     fn begin_boot(&self, replica: &Replica) -> Result<(), StorageError> {
         let Some(boot) = self.settings.boot else { return Ok(()) };
         let acknowledges_unsynced = self.settings.sync != SyncPolicy::Always;
         replica.begin_boot(boot, acknowledges_unsynced)
     }
 
-    /// Makes every server adopt `topology`, and finishes interrupted work. Returns a notice if
-    /// servers were restored.
+    /// Makes every server adopt `topology`, and finishes interrupted work. `cleared_before` is the
+    /// newest clear in any WAL, and `is_clean` is true if the last run shut down cleanly. Returns a
+    /// note for the user if servers were restored.
     fn finish_recovery(
         &self,
         topology: &Arc<Topology>,
         cleared_before: Option<Version>,
-        was_closed: bool,
+        is_clean: bool,
     ) -> Result<Option<String>, Error> {
         // Each server must learn whether it may have lost data, even if another finds the disk
         // full.
@@ -227,11 +215,12 @@ impl StoreInner {
         }
         result?;
 
-        // Bring all servers to one topology without a change in progress, and move foreign data to
-        // its owners.
+        // Bring all servers to one topology without a change in progress.
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
         let topology = self.settled_topology()?;
         let topology = self.finish_clear(&topology, cleared_before)?;
+
+        // Servers that hold entries outside their ranges hand them to the owners.
         for node in self.servers_where(Replica::has_foreign_data) {
             self.change(&topology, Change::HandOff(node))?;
         }
@@ -248,9 +237,9 @@ impl StoreInner {
 
         // An interrupted write must be on all of its replicas or on none. Otherwise a read could
         // miss it, and a later repair or ring change would bring it back.
-        if !was_closed && !topology.record().members.is_empty() {
-            // No floor is raised, so equal replicas write nothing. Garbage is left to the
-            // background thread.
+        if !is_clean && !topology.record().members.is_empty() {
+            // A repair may purge the tombstones up to the given time. With `Time(0)` it purges
+            // none, so equal replicas write nothing. Purging is left to the background thread.
             let repair = RingChange::repair_before(Arc::clone(&topology), Time(0), self.now());
             self.complete(&topology, repair)?;
         }
@@ -301,7 +290,7 @@ impl StoreInner {
 
 type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 
-/// The servers' directories, classified by their contents.
+/// The findings of recovery so far, with each server directory classified by its contents.
 #[derive(Default)]
 struct StoreRecovery {
     /// Every topology found so far. They agree on each name's node id, because a name gets a new
@@ -310,9 +299,11 @@ struct StoreRecovery {
     cache: TopologyCache,
     /// How far each WAL is known to have been fsynced.
     marks: Witness,
+    /// The shutdown marker.
     closed: ClosedWals,
-    /// The newest clear in any WAL.
+    /// The version of the newest clear in any WAL.
     cleared_before: Option<Version>,
+    /// The replicas opened so far, with their names.
     opened: Vec<(String, Replica)>,
     /// Server directories that no topology found so far names. Unless a later one does, these
     /// servers never joined.
@@ -324,6 +315,37 @@ struct StoreRecovery {
 }
 
 impl StoreRecovery {
+    /// Opens the WALs in the directories `names`. Returns the newest topology that they hold, once
+    /// each of its servers has an open replica.
+    fn open_all(
+        &mut self,
+        inner: &mut StoreInner,
+        names: &[String],
+    ) -> Result<Arc<Topology>, StorageError> {
+        // A corrupt or incomplete WAL is harmless if its server was removed. Only the newest
+        // topology can tell, so such errors wait until all WALs are read.
+        let mut incomplete = IncompleteWals::default();
+        for name in names {
+            if let Err(error) = self.open(inner, name) {
+                incomplete.defer(name, error)?;
+            }
+        }
+
+        let newest = self.topologies.iter().max_by_key(|topology| topology.epoch());
+        let newest = newest.cloned().unwrap_or_else(|| inner.topology());
+        let servers = newest.nodes();
+        let server_names: Vec<&str> = servers.iter().map(|server| &*server.name).collect();
+        incomplete.refuse_needed(&server_names)?;
+        self.orphans.extend(incomplete.into_names());
+
+        if self.topologies.is_empty() {
+            self.expect_empty_store(inner)?;
+        }
+        self.open_orphaned_joiner(inner, &newest)?;
+        self.replace_missing(inner, &newest)?;
+        Ok(newest)
+    }
+
     /// Opens the WAL in the directory `name`, if it is a server's.
     fn open(&mut self, inner: &mut StoreInner, name: &str) -> Result<(), StorageError> {
         if Wal::is_removed(&*inner.disk, name)? {
@@ -339,7 +361,7 @@ impl StoreRecovery {
         };
 
         let (replica, mut recovered) = inner.open_replica(node, name, &mut self.cache)?;
-        self.check_origin(
+        self.refuse_copy(
             name,
             &replica.topology(),
             recovered.wal.last_sequence,
@@ -351,8 +373,9 @@ impl StoreRecovery {
 
         // New versions must be above those in the WAL, even if the machine's clock was set back
         // since.
-        let clock = Version { time: recovered.clock, ..Version::ZERO };
-        inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
+        let logged_clock = Version { time: recovered.clock, ..Version::ZERO };
+        let newest_entry = recovered.newest.unwrap_or(logged_clock);
+        inner.driver.clock().observe(logged_clock.max(newest_entry));
 
         self.cleared_before = self.cleared_before.max(recovered.cleared_before);
         self.topologies.push(replica.topology());
@@ -366,7 +389,7 @@ impl StoreRecovery {
         inner: &mut StoreInner,
         name: &str,
     ) -> Result<Option<NodeId>, StorageError> {
-        if let Some(node) = self.find(name) {
+        if let Some(node) = self.known_id(name) {
             return Ok(Some(node));
         }
 
@@ -379,10 +402,10 @@ impl StoreRecovery {
         inner.notes.extend(wal.recovery.note(name));
 
         if let Some(topology) = wal.topology.and_then(|encoded| self.cache.decode(&encoded)) {
-            self.check_origin(name, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
+            self.refuse_copy(name, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
             self.topologies.push(topology);
         }
-        let node = self.find(name);
+        let node = self.known_id(name);
         if node.is_none() && wal.is_recovering {
             self.emptied.push(name.to_owned());
         }
@@ -390,7 +413,7 @@ impl StoreRecovery {
     }
 
     /// Fails if a WAL that ends with `topology` and `sequence` comes from a copy of the directory.
-    fn check_origin(
+    fn refuse_copy(
         &self,
         name: &str,
         topology: &Topology,
@@ -405,7 +428,7 @@ impl StoreRecovery {
     }
 
     /// Returns the highest node id that a topology found so far gives to exactly this name.
-    fn find(&self, name: &str) -> Option<NodeId> {
+    fn known_id(&self, name: &str) -> Option<NodeId> {
         let members = self.topologies.iter().filter_map(|topology| topology.find(name));
         members.filter(|member| *member.name == *name).map(|member| member.id).max()
     }
@@ -420,8 +443,9 @@ impl StoreRecovery {
     }
 
     /// Opens the server that is joining in `newest`, if it was mistaken for an orphan. That happens
-    /// after a crash in which another server had logged the join, but the joiner had not.
-    fn open_joiner(
+    /// if a crash came before the joiner had logged its join, and its directory was read before any
+    /// WAL that has the join.
+    fn open_orphaned_joiner(
         &mut self,
         inner: &mut StoreInner,
         newest: &Topology,
@@ -439,8 +463,8 @@ impl StoreRecovery {
     }
 
     /// Fails if the WAL of a server that `newest` names is gone. With `recover_prefix`, such a
-    /// server gets an empty WAL instead, and is marked as recovering. Unlike a node, it has no vote
-    /// to give up.
+    /// server gets an empty WAL instead, and is marked as recovering, so that it is restored. No
+    /// vote is lost with the WAL, because a store holds no elections.
     fn replace_missing(
         &mut self,
         inner: &mut StoreInner,
@@ -449,8 +473,8 @@ impl StoreRecovery {
         for member @ Member { id, name, .. } in &newest.nodes() {
             let mut replicas = self.opened.iter().map(|(_, replica)| replica);
             let replica = replicas.find(|replica| replica.id() == *id);
-            // A member's WAL always contains a topology, so a WAL without one is not the original.
-            // A joiner may not have logged one yet.
+            // A member's WAL always contains a topology, so a WAL without one (epoch 0) is not the
+            // original. Only a joiner may not have logged one yet.
             let is_joiner = !newest.record().members.contains(member);
             if let Some(replica) = replica
                 && (is_joiner || replica.topology().epoch() != Epoch(0))
@@ -467,8 +491,8 @@ impl StoreRecovery {
                     if let Some(directory) = &inner.directory {
                         directory.vacate_if_removed(name)?;
                     }
-                    // The new WAL must be on neither list: `recover` moves removed and orphaned
-                    // directories aside.
+                    // Take the name off `removed` and `orphans`, or `recover` would move the new
+                    // WAL aside.
                     self.removed.retain(|removed| **removed != **name);
                     let (replica, _) = inner.open_replica(*id, name, &mut self.cache)?;
                     replica.mark_recovering()?;

@@ -2,20 +2,29 @@
 //! entries.
 //!
 //! A tombstone must stay until all replicas have it, or a server that missed the delete would bring
-//! the value back. A background thread repairs while there are tombstones or TTLs, so that memory
-//! and disk use track the live data.
+//! the value back. So a garbage collection *pass* first repairs, unless a [`WriteMark`] shows that
+//! the servers are still in sync. It purges by raising the [floors](crate::protocol#terms).
+//!
+//! A background thread runs passes on a [`GcSchedule`] while there are tombstones or TTLs, so that
+//! memory and disk use track the live data.
 
 use super::inner::StoreInner;
 use super::locks::RingGuard;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, RingChange, TransferStats};
+use crate::storage::store::GcCounts;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Epoch, Time};
 
-/// The epoch, and the number of writes that missed a server. While neither changes, servers stay in
-/// sync.
-pub type WriteMark = (Epoch, u64);
+/// Shows whether the servers may have drifted apart. If they were in sync at one mark, they still
+/// are as long as the mark is the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriteMark {
+    epoch: Epoch,
+    /// How often a write has missed one of its replicas so far.
+    missed_writes: u64,
+}
 
 impl StoreInner {
     /// Synchronizes the servers whose WALs have not failed. Fails if there is no server (E135).
@@ -25,8 +34,10 @@ impl StoreInner {
             return Err(Error::NoNodes);
         }
 
-        // A server whose WAL has failed gets the topology later.
+        // Give every server the topology. One whose WAL has failed refuses, and gets it later.
         let _ = self.driver.fence(&topology);
+
+        // A server with entries outside its own ranges first hands them to their owners.
         let topology = self.changeable_topology()?;
         for node in self.servers_where(Replica::has_foreign_data) {
             // If too few owners are available, the server keeps the data for a later hand-off.
@@ -38,18 +49,22 @@ impl StoreInner {
         self.complete(&topology, repair)
     }
 
-    /// Purges deleted and expired entries. Repairs first, unless the servers were in sync at the
-    /// mark `last_in_sync` and no write has missed one since. Returns the mark for the next call.
+    /// Runs one pass, which purges deleted and expired entries.
+    ///
+    /// Returns the mark at which the servers are in sync, or `None` if they may still differ. The
+    /// caller passes it to the next call as `last_in_sync`, which can then skip the repair.
     pub fn collect_garbage(
         &self,
         guard: &RingGuard,
         last_in_sync: Option<WriteMark>,
     ) -> Result<Option<WriteMark>, Error> {
-        // The order matters: all writes before `quiet_time` must have finished for the mark to
-        // include their misses.
+        // Take the mark second. `quiet_time` waits for the writes in progress, so the mark counts
+        // every miss of a write that the new floors will cover.
         let quiet_time = self.quiet_time();
         let mark = self.write_mark();
-        if mark.is_none() || mark != last_in_sync {
+        let is_in_sync = mark.is_some() && mark == last_in_sync;
+        if !is_in_sync {
+            // A repair purges too.
             let stats = self.repair(guard)?;
             // A server that the repair left out may still differ from the others.
             return Ok(if stats.left_out.is_empty() { mark } else { None });
@@ -61,7 +76,8 @@ impl StoreInner {
         Ok(last_in_sync)
     }
 
-    /// Returns `None` while a server may lack data for a reason other than a missed write.
+    /// Returns the current mark, or `None` while a server may lack data for a reason that the mark
+    /// does not count: a ring change, a pending hand-off, lost data or a failed WAL.
     fn write_mark(&self) -> Option<WriteMark> {
         let topology = self.driver.topology();
         let nodes = self.driver.nodes();
@@ -76,39 +92,37 @@ impl StoreInner {
                 return None;
             }
         }
-        Some((topology.epoch(), self.driver.missed()))
+        Some(WriteMark { epoch: topology.epoch(), missed_writes: self.driver.missed() })
     }
 
-    /// Returns a time such that every write with an earlier version has finished. A
-    /// [floor](crate::protocol#terms) at that time cannot refuse a write in progress.
+    /// Reads the clock, waits for the writes in progress, and returns the time that it read. Every
+    /// write with an earlier version has then finished, so a floor at that time refuses none.
     fn quiet_time(&self) -> Time {
         let time = self.driver.clock().version().time;
         self.stripes.wait_for_writes();
         time
     }
 
-    /// Returns the total number of entries, and how many are garbage, or will be when they expire.
-    fn gc_counts(&self) -> (u64, u64) {
-        let mut entries = 0;
-        let mut garbage = 0;
+    /// Sums up the counts of all servers.
+    fn gc_counts(&self) -> GcCounts {
+        let mut total = GcCounts::default();
         for replica in self.driver.nodes().iter() {
-            let (server_entries, server_garbage) = replica.store().gc_counts();
-            entries += server_entries;
-            garbage += server_garbage;
+            let counts = replica.store().gc_counts();
+            total.entries += counts.entries;
+            total.garbage += counts.garbage;
         }
-        (entries, garbage)
+        total
     }
 }
 
 /// Decides when the background thread collects garbage.
 #[derive(Debug, Default)]
 pub struct GcSchedule {
-    /// The mark at which all servers were last equal.
+    /// The mark at which the servers were last in sync.
     last_in_sync: Option<WriteMark>,
-    /// The garbage that the last pass left for a later one.
+    /// The garbage that the last pass could not purge, such as values whose TTL has yet to end.
     garbage_left: u64,
-    /// The time of the next scheduled pass. Only garbage far above `garbage_left` triggers an
-    /// earlier one.
+    /// The time of the next scheduled pass. A pass starts earlier if much garbage piles up.
     next_pass: Time,
     /// The highest number of entries since memory was last returned to the system.
     peak: u64,
@@ -119,9 +133,32 @@ pub struct GcSchedule {
 impl GcSchedule {
     /// Collects garbage, and returns free memory to the system, if either is due.
     pub fn step(&mut self, inner: &StoreInner) {
-        let (entries, garbage) = inner.gc_counts();
+        let GcCounts { entries, garbage } = inner.gc_counts();
         let started = inner.now();
+        self.trim_if_due(entries);
 
+        // A pass scans all entries, so an early one must have enough to purge. The garbage must far
+        // exceed what the last pass had to leave, and make up a fixed fraction of all entries.
+        let threshold = self.garbage_left * GROWTH_FACTOR + entries / GARBAGE_DIVISOR + MIN_GARBAGE;
+        let is_due = started >= self.next_pass || garbage > threshold;
+        if garbage == 0 || !is_due {
+            return;
+        }
+
+        let Some(guard) = inner.ring_lock.try_in_background() else { return };
+        // This thread has nobody to report an error to. The next writer learns of a failed WAL.
+        self.last_in_sync = inner.collect_garbage(&guard, self.last_in_sync).ok().flatten();
+
+        // Schedule the next pass.
+        let ended = inner.now();
+        self.garbage_left = inner.gc_counts().garbage;
+        let pause = (ended.since(started) * PAUSE_FACTOR).max(MIN_PAUSE);
+        self.next_pass = ended + pause;
+    }
+
+    /// Returns free memory to the system once the number of `entries` has settled well below its
+    /// peak.
+    fn trim_if_due(&mut self, entries: u64) {
         // While the number of entries still falls, more memory is about to become free.
         let is_falling = entries < self.last_entries;
         self.peak = self.peak.max(entries);
@@ -131,25 +168,6 @@ impl GcSchedule {
             self.peak = entries;
             return_free_memory();
         }
-
-        // A pass scans all entries. Waiting until a fixed fraction is garbage bounds the cost per
-        // purged entry.
-        let threshold = self.garbage_left * GROWTH_FACTOR + entries / GARBAGE_DIVISOR + MIN_GARBAGE;
-        let is_due = started >= self.next_pass || garbage > threshold;
-        if garbage == 0 || !is_due {
-            return;
-        }
-
-        let Some(guard) = inner.ring_lock.try_in_background() else { return };
-        // A WAL that has failed reports it to the next writer.
-        self.last_in_sync = inner.collect_garbage(&guard, self.last_in_sync).ok().flatten();
-
-        // Schedule the next pass.
-        let ended = inner.now();
-        let (_, garbage_left) = inner.gc_counts();
-        self.garbage_left = garbage_left;
-        let pause = (ended.since(started) * PAUSE_FACTOR).max(MIN_PAUSE);
-        self.next_pass = ended + pause;
     }
 }
 
@@ -164,10 +182,9 @@ fn return_free_memory() {
 
 /// Fewer entries than this do not justify an early pass.
 const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
-/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a
-/// fraction of all entries.
+/// An early pass needs twice the garbage that the last pass left.
 const GROWTH_FACTOR: u64 = 2;
-/// The divisor that gives the fraction in [`GROWTH_FACTOR`].
+/// On top of that, an early pass needs an eighth of all entries as garbage.
 const GARBAGE_DIVISOR: u64 = 8;
 /// Memory is returned once the purged entries exceed an eighth of the remaining ones.
 const TRIM_DIVISOR: u64 = 8;

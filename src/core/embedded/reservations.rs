@@ -4,16 +4,18 @@
 //! ```text
 //! optimistic --4th conflict--> queued --earlier reservations end--> leased --commit--> done
 //!     +--commit--> done           ^---conflict after the lease ends---+
-//!                                     (after the 3rd lease: E203)
+//!                                     (after the 3rd lease: error E203)
 //! ```
 //!
 //! A closure first runs optimistically, and is retried after a conflict. A slow closure would
 //! always lose to fast writers, so after a few conflicts it *reserves* its keys: it waits for
 //! earlier reservations of those keys, and later writers wait for it.
 //!
-//! A reservation expires after [`LEASE`] even if its closure is still running, so a closure that
-//! waits for a blocked writer cannot deadlock. Reservations only make conflicts rare: each commit
-//! is still validated.
+//! Once the earlier reservations have ended, the reservation's *lease* begins. It expires after
+//! [`LEASE`] even if the closure is still running, so a closure that waits for a blocked writer
+//! cannot deadlock. Reservations only make conflicts rare: each commit is still validated.
+//!
+//! The store's key locks, the [stripes](super::locks::LockStripes), are separate from reservations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +38,7 @@ pub struct Reservations {
 
 #[derive(Debug, Default)]
 struct Queue {
+    /// The reservations, numbered in order of arrival.
     by_ticket: BTreeMap<u64, Reservation>,
     next_ticket: u64,
 }
@@ -61,8 +64,8 @@ impl Reservations {
     /// stripe, because the holder of a reservation may need it to commit.
     #[inline]
     pub fn wait(&self, tokens: impl IntoIterator<Item = Token>) {
-        // A write that misses a new reservation costs its holder one more run, so no ordering is
-        // needed.
+        // `Relaxed` is enough: if a write misses a new reservation, the reservation's holder only
+        // has to run its closure once more.
         if self.has_any.load(Ordering::Relaxed) {
             self.wait_in_queue(tokens);
         }
@@ -72,6 +75,7 @@ impl Reservations {
     fn wait_in_queue(&self, tokens: impl IntoIterator<Item = Token>) {
         let tokens: BTreeSet<_> = tokens.into_iter().collect();
         let queue = self.lock();
+        // Wait for the reservations made so far, without joining the queue.
         let ticket = queue.next_ticket;
         drop(self.wait_for_earlier(queue, ticket, &tokens));
     }
@@ -174,8 +178,8 @@ impl<'a> Retries<'a> {
         }
 
         let tokens: BTreeSet<_> = tokens.into_iter().collect();
-        // A conflict within the lease comes from a write that was in progress, or from a key that
-        // is new in this run.
+        // A lease does not rule out conflicts: a write may have begun before the reservation, or
+        // this run may have used a key that is not reserved. Reserve those keys too, and retry.
         if let Some(ticket) = self.ticket
             && self.reservations.extend(ticket, &tokens)
         {

@@ -1,4 +1,12 @@
 //! Adds and removes servers, and clears the store: the calls that change the topology.
+//!
+//! Each such call takes the ring lock, and runs on the calling thread. A [`RingGuard`] parameter is
+//! proof of that lock. The usual steps are:
+//!
+//! 1. [`StoreInner::changeable_topology`] cleans up after an earlier change that has failed.
+//! 2. [`StoreInner::change`] runs the [`RingChange`]. It aborts if it needs a *silent* server: one
+//!    that does not respond, which in a store means that its WAL has failed.
+//! 3. [`StoreInner::retire`] drops a server that has left the ring, and removes its files.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +24,7 @@ use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, PoisonError, thread};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_name};
 
-/// The data that a ring change moved, or its error.
+/// The result of a ring change or one of its steps; by default, the data that it moved.
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
 
 impl KeyValueStore {
@@ -264,7 +272,7 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Returns false if the server already exists.
+    /// Creates a server and adds it to the ring. Returns false if it already exists.
     fn add(&self, _: &RingGuard, name: &str, weight: f64) -> ChangeResult<bool> {
         let topology = self.changeable_topology()?;
         if topology.find(name).is_some_and(|member| *member.name == *name) {
@@ -296,11 +304,11 @@ impl StoreInner {
         self.driver.insert(Arc::new(replica));
 
         if let Err(error) = self.change(topology, Change::Add(member.clone())) {
-            self.retire_if_known(member.id, &member.name);
+            self.retire_failed_joiner(member.id, &member.name);
             return Err(error);
         }
 
-        // If this fails, the next recovery brings FORMAT up to date.
+        // If this fails, the next recovery updates the manifest.
         self.update_manifest();
         Ok(())
     }
@@ -322,13 +330,16 @@ impl StoreInner {
     /// servers count as up.
     fn check_removal(&self, topology: &Topology, leaver: NodeId) -> ChangeResult<Change> {
         let leavers = BTreeSet::from([leaver]);
-        node::removal(topology, &leavers, false, &|_| MemberHealth::UP, || listing::count(self))
+        let is_forced = false;
+        node::removal(topology, &leavers, is_forced, &|_| MemberHealth::UP, || listing::count(self))
             .map_err(|rejection| rejected(rejection, topology))
     }
 
-    /// Removes the last server if it has no keys. Writes are blocked from the count until the
-    /// fence, so the count is exact and a refused removal is invisible to other threads. After a
-    /// removal, the fence refuses the blocked writes.
+    /// Removes the last server if it has no keys.
+    ///
+    /// Writes are blocked meanwhile, so that no key can appear after the keys are counted. If the
+    /// removal is refused, the blocked writes continue as usual. Otherwise they fail, because the
+    /// ring is empty.
     fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
         let _stripes = self.stripes.lock_all_exclusive();
         self.check_removal(topology, last)?;
@@ -343,8 +354,8 @@ impl StoreInner {
         if topology.record().members.is_empty() {
             return Ok(());
         }
-        // A commit writes its keys at many versions. A clear between two of them would keep only a
-        // part.
+        // A transaction's writes have different versions. If the clear's version fell between two
+        // of them, only a part of the transaction would survive.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
         // A new version is higher than every earlier write, so the clear covers them all.
         let version = self.driver.clock().version();
@@ -386,8 +397,9 @@ impl StoreInner {
 
     /// Returns the topology from which a change may start.
     ///
-    /// Fails while a server from an aborted join remains because no WAL could record the abort.
-    /// That clears once a WAL works again, or the store is reopened.
+    /// The server of an aborted join stays until another WAL has recorded the abort. This call
+    /// retires such a leftover server if it can, and otherwise fails. The failure ends once a WAL
+    /// works again, or the store is reopened.
     pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
 
@@ -403,7 +415,7 @@ impl StoreInner {
             }
         }
         for (node, name) in &leftovers {
-            self.retire_if_known(*node, name);
+            self.retire_failed_joiner(*node, name);
         }
 
         // If one remains, report the WAL failure that keeps it.
@@ -437,7 +449,7 @@ impl StoreInner {
         self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()))
     }
 
-    /// Like [`StoreInner::change`], for an existing state machine.
+    /// Like [`StoreInner::change`], for a [`RingChange`] that the caller has created.
     pub fn complete(&self, topology: &Topology, change: RingChange) -> ChangeResult {
         match self.drive(topology, change)? {
             ChangeOutcome::Complete(moved) => Ok(moved),
@@ -445,7 +457,7 @@ impl StoreInner {
         }
     }
 
-    /// Runs a change. After an error it stays in progress.
+    /// Runs a change until it completes or aborts. An error means that it is stuck in progress.
     fn drive(&self, topology: &Topology, change: RingChange) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
         let on_progress =
@@ -463,19 +475,20 @@ impl StoreInner {
         }
     }
 
-    /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the
-    /// other WALs still name the server, and it must be there when the store is opened again. A
-    /// join that is stuck still needs it too.
-    fn retire_if_known(&self, node: NodeId, name: &str) {
+    /// Removes a server whose join has failed, if another WAL has recorded the abort. Until then
+    /// the other WALs name the server, so it must be there when the store is opened again.
+    fn retire_failed_joiner(&self, node: NodeId, name: &str) {
         let topology = self.topology();
-        if topology.name(node).is_none() && self.is_known_to_others(node, &topology) {
+        // If the topology names the server, the join is stuck rather than aborted, and needs it.
+        let is_aborted = topology.name(node).is_none();
+        if is_aborted && self.is_synced_by_another(node, &topology) {
             self.retire(node, name);
         }
     }
 
     /// Returns true if a server other than `node` has synced `topology` or a newer one, or if there
     /// is no other server.
-    fn is_known_to_others(&self, node: NodeId, topology: &Topology) -> bool {
+    fn is_synced_by_another(&self, node: NodeId, topology: &Topology) -> bool {
         let nodes = self.driver.nodes();
         let mut has_others = false;
         for other in nodes.iter().filter(|other| other.id() != node) {
@@ -510,8 +523,10 @@ impl StoreInner {
         };
     }
 
-    /// Records in FORMAT whether there are servers. Returns false if it failed to record that there
-    /// are none: the last server's files must then stay.
+    /// Records in the directory's manifest, the `FORMAT` file, whether there are servers.
+    ///
+    /// Returns true if a server's files may now be removed. They must stay if the last server has
+    /// left but the update has failed, because the manifest may still say that there are servers.
     pub fn update_manifest(&self) -> bool {
         let has_nodes = !self.topology().nodes().is_empty();
         let Some(directory) = &self.directory else { return true };

@@ -1,11 +1,17 @@
 //! The library's transaction API, and the driver for the
 //! [commit protocol](crate::protocol::transaction).
 //!
-//! A commit locks the stripes of all its keys exclusively, so it needs no Paxos: each update is
-//! just a read and a put. The intents and the record make it atomic across a crash, because
-//! recovery finishes what they describe.
+//! [`KeyValueStore::transaction`] runs the user's closure on a [`Txn`], which remembers what it
+//! read and buffers its writes. `StoreInner::commit` then checks that the keys that were read are
+//! unchanged, and applies the writes. If one has changed, the closure runs again.
 //!
-//! A get takes no stripe. If it meets an intent, it waits for the running commits, and reads again.
+//! The protocol puts an *intent*, the new value, beside the old value of each written key. The
+//! transaction's *record*, a hidden key, decides whether the intents count. After a crash, recovery
+//! finishes what the intents and the record describe, so the commit is atomic.
+//!
+//! A *stripe* is one of the store's key locks. A commit locks the stripes of all its keys
+//! exclusively, so it needs no Paxos: each change of a key is just a get and a put. A get takes no
+//! stripe. If it meets an intent, it waits for the running commits, and reads again.
 
 use std::collections::BTreeMap;
 
@@ -254,14 +260,15 @@ impl KeyValueStore {
             let result = run.call(inner, || body(&mut txn));
             let step_result = run.check();
 
-            // Validate a failed run too, because an inconsistent snapshot may have caused its
-            // error.
+            // A failed run commits too, but without its writes. That checks its reads: if another
+            // writer changed a key meanwhile, the error may be due to an inconsistent snapshot.
             let mut transaction = txn.draft.into_transaction();
             if result.is_err() || step_result.is_err() {
                 transaction.writes.clear();
             }
 
             let tokens: Vec<Token> = transaction.keys().into_iter().map(Key::token).collect();
+            // Wait for any other transaction that has reserved one of the written keys.
             retries.wait_to_write(transaction.writes.keys().map(Key::token));
             // The stripes are released before the user's code converts an error or drops a result.
             let commit_result = {
@@ -292,16 +299,20 @@ impl StoreInner {
     pub fn commit(&self, transaction: Transaction) -> Result<Vec<Found>, ClusterError> {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
-        // Any intent on these keys was left by a failed transaction, so waiting would not help.
-        let conclusion =
-            self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
+        // No other commit is running on these keys. An intent on them was therefore left by a
+        // failed transaction, and waiting for that one would not help.
+        let max_wait = Duration::ZERO;
+        let procedure = Procedure::commit(Arc::new(transaction), max_wait, WINDOW);
+        let conclusion = self.run_procedure(procedure);
         conclusion.map_err(|error| self.transaction_error(error))
     }
 
-    /// Rereads a key that had an intent, and returns the entry that resolving the intent yields.
+    /// Reads a key again after a get has found an intent on it. If the intent is still there,
+    /// returns its value if its transaction has committed, and otherwise the old entry.
     #[cold]
     pub fn read_past_intent(&self, key: &Key) -> Result<Option<Entry>, ClusterError> {
-        // A commit takes this lock after its stripes, so the caller may hold any stripe.
+        // Wait for the running commits. They already hold their stripes when they take this lock,
+        // so this cannot deadlock even if the caller holds a stripe.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
         let mut get = self.driver.start_get(key.clone(), self.majority(), CacheMode::Peek);
         let op = planned(self.run(&mut get), ReadOrWrite::Read)?;
@@ -324,6 +335,7 @@ impl StoreInner {
 
     /// Finishes the transactions that a crash has interrupted. Nothing else may write meanwhile.
     pub fn finish_transactions(&self) -> Result<(), ClusterError> {
+        // Collect the unfinished transactions and their keys from all servers.
         let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
             let unfinished = store.unfinished();
@@ -339,7 +351,7 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Returns the level of a transaction's steps.
+    /// Returns the consistency level of a transaction's gets and puts: at least a quorum.
     fn majority(&self) -> Level {
         self.settings.write_level.or_quorum(self.settings.replicas)
     }
@@ -349,24 +361,28 @@ impl StoreInner {
         outcome::transaction_error(error, NodeId(0), &self.driver)
     }
 
-    /// Runs a procedure to completion.
+    /// Runs a procedure of the commit protocol to completion: carries out each [`Demand`], and
+    /// resumes the procedure with the results.
     fn run_procedure<T>(&self, mut procedure: Procedure<T>) -> T {
         let mut results = Vec::new();
         loop {
             let version = self.driver.clock().version();
             results = match procedure.resume(Clocks { now: self.now(), version }, results) {
                 Demand::Run(_, steps) => self.run_steps(&steps),
+                // Another transaction's intents are in the way, so resolve them first.
                 Demand::Unblock(blocker) => {
                     Blocker::results(&self.run_procedure(Procedure::unblock(blocker)))
                 }
-                // Clean-up is left over only if a disk has failed. Opening the store finishes it.
+                // Pauses are skipped, and background clean-up is dropped. Clean-up is left over
+                // only if a disk has failed, and the next opening of the store finishes it.
                 Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
                 Demand::Done(output) => return output,
             };
         }
     }
 
-    /// Reads the keys of all steps as one batch, then writes the changed ones as another.
+    /// Runs the protocol's operations on single keys, and returns one result for each. Reads all
+    /// keys as one batch, then writes the changed ones as another.
     fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
         let level = self.majority();
         let gets =
@@ -419,8 +435,9 @@ impl StoreInner {
             }
             KeyStep::Intent(change) => {
                 let mut next = change.apply(old, self.driver.clock().version())?;
-                // The embedded store never retries a step, so a new value needs no lineage. Without
-                // one it can be cached.
+                // A lineage tells a retried write whether it has taken effect, but the embedded
+                // store never retries a step. So a newly written value, whose id is its version,
+                // needs no lineage. Without one it can be cached.
                 if next.id() == next.version {
                     next.lineage = None;
                 }
@@ -434,12 +451,13 @@ impl StoreInner {
 /// The outcome of an operation that has failed.
 type Failure = Box<Result<Outcome, Unavailable>>;
 
-/// Returns the entry that a get has found; for a missing key, a tombstone at its floor.
+/// Returns the entry that a get has found. For a missing key it returns a tombstone at the key's
+/// [floor](crate::protocol#terms), the version up to which tombstones may have been purged.
 fn get_result(op: FinishedOp) -> Result<Entry, Failure> {
     let op = op.map_err(|no_plan| Box::new(Err(no_plan.into())))?;
     match op.take_outcome() {
         Ok(Outcome::Found { entry, .. }) => Ok(entry.unwrap_or(Entry::new(None, op.floor(), None))),
-        // The step has written nothing, even if its read has timed out.
+        // The get has timed out. The step has written nothing yet, so it has definitely failed.
         Ok(Outcome::Indeterminate(missing)) => Err(Box::new(Ok(Outcome::Failed(missing)))),
         failed => Err(Box::new(failed)),
     }

@@ -1,4 +1,9 @@
 //! Atomic read-modify-write operations on one key.
+//!
+//! Each locks the key's *stripe* (a lock that several keys share), reads the key, and decides what
+//! to write. Only `update` runs user code. It does so before it locks, and retries if the value has
+//! changed in between. After several retries it [reserves](super::reservations) the key, which
+//! makes other writers wait.
 
 use std::time::Duration;
 
@@ -27,9 +32,9 @@ impl KeyValueStore {
     /// ```
     pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let inner = self.enter("remove")?;
-        inner.update(key.as_ref(), |old| {
+        inner.update_entry(key.as_ref(), |old| {
             let existed = old.is_some();
-            Ok((inner.tombstone_if_needed(existed), existed))
+            Ok(Decision { write: inner.tombstone_if_needed(existed), result: existed })
         })
     }
 
@@ -55,11 +60,11 @@ impl KeyValueStore {
     ) -> Result<bool, Error> {
         let inner = self.enter("set_if_absent")?;
         let value = inner.check_value(value.as_ref())?;
-        inner.update(key.as_ref(), |old| {
+        inner.update_entry(key.as_ref(), |old| {
             if old.is_some() {
-                return Ok((None, false));
+                return Ok(Decision { write: None, result: false });
             }
-            Ok((Some(inner.entry(Some(value), None)), true))
+            Ok(Decision { write: Some(inner.entry(Some(value), None)), result: true })
         })
     }
 
@@ -89,15 +94,15 @@ impl KeyValueStore {
     ) -> Result<bool, Error> {
         let inner = self.enter("compare_and_set")?;
         let new = new.map(|value| inner.check_value(value)).transpose()?;
-        inner.update(key.as_ref(), |old| {
+        inner.update_entry(key.as_ref(), |old| {
             if old.and_then(|old| old.value.as_deref()) != expected {
-                return Ok((None, false));
+                return Ok(Decision { write: None, result: false });
             }
             let next = match new {
                 Some(value) => Some(inner.entry(Some(value), None)),
                 None => inner.tombstone_if_needed(old.is_some()),
             };
-            Ok((next, true))
+            Ok(Decision { write: next, result: true })
         })
     }
 
@@ -144,13 +149,13 @@ impl KeyValueStore {
                 // `change` has seen only the value, so a newer version of the same value is no
                 // conflict.
                 if old.and_then(|old| old.value.as_ref()) != input.as_ref() {
-                    return Ok((None, false));
+                    return Ok(Decision { write: None, result: false });
                 }
                 let next = match &new {
                     Some(value) => Some(inner.successor(old, value)?),
                     None => inner.tombstone_if_needed(old.is_some()),
                 };
-                Ok((next, true))
+                Ok(Decision { write: next, result: true })
             })?;
             if is_done {
                 return Ok(new);
@@ -179,7 +184,7 @@ impl KeyValueStore {
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         let inner = self.enter("increment")?;
         let key = key.as_ref();
-        inner.update(key, |old| {
+        inner.update_entry(key, |old| {
             let key_text = || key.escape_ascii().to_string();
             let number = match old.and_then(|old| old.value.as_deref()) {
                 Some(text) => parse_integer(text)
@@ -191,7 +196,7 @@ impl KeyValueStore {
             };
 
             let next = inner.successor(old, sum.to_string().as_bytes())?;
-            Ok((Some(next), sum))
+            Ok(Decision { write: Some(next), result: sum })
         })
     }
 
@@ -215,44 +220,53 @@ impl KeyValueStore {
     /// ```
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
         let inner = self.enter("set_ttl")?;
-        inner.update(key.as_ref(), |old| {
-            let Some(old) = old else { return Ok((None, false)) };
+        inner.update_entry(key.as_ref(), |old| {
+            let Some(old) = old else { return Ok(Decision { write: None, result: false }) };
             let next = inner.entry(old.value.clone(), ttl.map(Into::into));
-            Ok((Some(next), true))
+            Ok(Decision { write: Some(next), result: true })
         })
     }
+}
+
+/// What an operation does after it has read its key.
+struct Decision<T> {
+    /// The entry to write, if any.
+    write: Option<Entry>,
+    /// The value to return to the caller.
+    result: T,
 }
 
 impl StoreInner {
     /// Waits for the reservations of a key, and then [reads and writes](StoreInner::read_and_write)
     /// it.
-    fn update<T>(
+    fn update_entry<T>(
         &self,
         key: &[u8],
-        change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
+        change: impl FnOnce(Option<&Entry>) -> Result<Decision<T>, Error>,
     ) -> Result<T, Error> {
         let key = Key::new(key)?;
         self.reservations.wait([key.token()]);
         self.read_and_write(key, change)
     }
 
-    /// Reads a key and passes its entry to `change`, which returns the entry to write, if any, and
-    /// the caller's result. The stripe is locked throughout, so `change` must not run user code.
+    /// Reads a key, passes its entry to `change`, and carries out the decision. The stripe is
+    /// locked throughout, so `change` must not run user code.
     fn read_and_write<T>(
         &self,
         key: Key,
-        change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
+        change: impl FnOnce(Option<&Entry>) -> Result<Decision<T>, Error>,
     ) -> Result<T, Error> {
         let _stripe = self.stripes.lock_exclusive(key.token());
         let old = self.get(key.clone(), CacheMode::Peek)?;
-        let (next, result) = change(old.as_ref())?;
-        if let Some(next) = next {
-            self.put(key, next)?;
+        let Decision { write, result } = change(old.as_ref())?;
+        if let Some(entry) = write {
+            self.put(key, entry)?;
         }
         Ok(result)
     }
 
-    /// Returns the tombstone for a key, or `None` if the read proved the key absent.
+    /// Returns the tombstone that deletes a key. A key that a read did not find needs none, unless
+    /// the read may have missed a write.
     pub fn tombstone_if_needed(&self, existed: bool) -> Option<Entry> {
         if existed || self.reads_may_miss_writes() { Some(self.entry(None, None)) } else { None }
     }

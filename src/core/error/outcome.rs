@@ -48,20 +48,20 @@ pub enum ReadOrWrite {
 /// Panics if the operation has succeeded.
 pub fn error(
     outcome: &Result<Outcome, Unavailable>,
-    attempt: ReadOrWrite,
+    kind: ReadOrWrite,
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
     match outcome {
-        Ok(Outcome::Failed(votes)) => failure_error(votes, attempt, facts),
-        Ok(Outcome::Indeterminate(votes)) => timeout_error(votes, attempt, facts),
+        Ok(Outcome::Failed(quorum)) => failure_error(quorum, kind, facts),
+        Ok(Outcome::Indeterminate(quorum)) => timeout_error(quorum, kind, facts),
         &Ok(Outcome::Contended { may_have_written }) => Error::Contended { may_have_written },
         Err(Unavailable::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
         Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
-            too_few_alive(*need, replicas.as_slice(), attempt, coordinator, facts)
+            too_few_alive(*need, replicas.as_slice(), kind, coordinator, facts)
         }
         Err(Unavailable::TooFewAlive(need)) => {
-            too_few_alive(need.need, need.replicas.as_slice(), attempt, coordinator, facts)
+            too_few_alive(need.need, need.replicas.as_slice(), kind, coordinator, facts)
         }
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
             unreachable!("the operation has succeeded")
@@ -70,40 +70,41 @@ pub fn error(
 }
 
 /// Returns the error of an operation that is known to have failed.
-fn failure_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
-    let is_write = attempt == ReadOrWrite::Write;
-    let needed = votes.needed.into();
-    let missing = missing_replicas(votes, attempt, Absence::NotWaitedFor, facts);
+fn failure_error(quorum: &MissingReplicas, kind: ReadOrWrite, facts: &impl NodeFacts) -> Error {
+    let is_write = kind == ReadOrWrite::Write;
+    let needed = quorum.needed.into();
+    let missing = missing_replicas(quorum, kind, Absence::NotWaitedFor, facts);
 
-    // A full disk refuses an update's prepare, even if that update started as a get.
-    let Some(failed) = blocking_disks(votes, &[FailureReason::ReadOnly], facts) else {
-        return Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing };
+    // Full disks can also fail a get, because a get may continue as a Paxos update, and a replica
+    // must log the update's prepare.
+    let Some(failed) = blocking_disks(quorum, &[FailureReason::ReadOnly], facts) else {
+        return Error::NoQuorum { is_write, needed, reachable: quorum.acks.len(), missing };
     };
     if is_write {
         return Error::DiskFull { nodes: failed };
     }
-    let acks = ack_names(votes, facts);
+    let acks = ack_names(quorum, facts);
     Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing }
 }
 
 /// Returns the error of an operation whose outcome is unknown: a timeout, unless disks caused it.
-fn timeout_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl NodeFacts) -> Error {
-    let is_write = attempt == ReadOrWrite::Write;
-    let acks = ack_names(votes, facts);
-    let needed = votes.needed.into();
-    let missing = missing_replicas(votes, attempt, Absence::NoAnswer, facts);
+fn timeout_error(quorum: &MissingReplicas, kind: ReadOrWrite, facts: &impl NodeFacts) -> Error {
+    let is_write = kind == ReadOrWrite::Write;
+    let acks = ack_names(quorum, facts);
+    let needed = quorum.needed.into();
+    let missing = missing_replicas(quorum, kind, Absence::NoAnswer, facts);
 
     // A full disk fails a read only if the read finds a write that could not be committed.
-    let disk_errors: &[FailureReason] = match attempt {
+    let disk_errors: &[FailureReason] = match kind {
         ReadOrWrite::Write => &[FailureReason::ReadOnly, FailureReason::Stopped],
         ReadOrWrite::Read => &[FailureReason::ReadOnly],
     };
-    if let Some(failed) = blocking_disks(votes, disk_errors, facts) {
-        let is_full = has_full_disk(votes);
+    if let Some(failed) = blocking_disks(quorum, disk_errors, facts) {
+        let is_full = has_full_disk(quorum);
         return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
     }
 
-    match attempt {
+    match kind {
         ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
         ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
     }
@@ -113,11 +114,11 @@ fn timeout_error(votes: &MissingReplicas, attempt: ReadOrWrite, facts: &impl Nod
 fn too_few_alive(
     need: u8,
     replicas: &[NodeId],
-    attempt: ReadOrWrite,
+    kind: ReadOrWrite,
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
-    let is_write = attempt == ReadOrWrite::Write;
+    let is_write = kind == ReadOrWrite::Write;
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) =
         replicas.iter().partition(|node| facts.is_alive(**node));
 
@@ -139,7 +140,8 @@ fn too_few_alive(
     Error::NoQuorum { is_write, needed: need.into(), reachable, missing }
 }
 
-/// Returns the error for a failed transaction, or for a request that stayed blocked by an intent.
+/// Returns the error for a failed transaction, or for a request that stayed blocked by a
+/// transaction's pending write.
 pub fn transaction_error(
     failed: TransactionError,
     coordinator: NodeId,
@@ -154,8 +156,8 @@ pub fn transaction_error(
         TransactionError::Failed(step) => step_error(&step, coordinator, facts),
         TransactionError::Indeterminate(commit) => {
             let missing = match &commit.outcome {
-                Ok(Outcome::Indeterminate(votes)) => {
-                    missing_replicas(votes, ReadOrWrite::Write, Absence::NoAnswer, facts)
+                Ok(Outcome::Indeterminate(quorum)) => {
+                    missing_replicas(quorum, ReadOrWrite::Write, Absence::NoAnswer, facts)
                 }
                 _ => Vec::new(),
             };
@@ -164,7 +166,8 @@ pub fn transaction_error(
     }
 }
 
-/// Returns the error for a transaction that aborted because one of its steps failed.
+/// Returns the error for a transaction that aborted because one of its steps failed. A step is an
+/// operation on one of its keys, or on the record that holds its outcome.
 ///
 /// The error is never indeterminate, even if the step timed out: without a commit, nothing that the
 /// step wrote takes effect.
@@ -174,11 +177,11 @@ fn step_error(step: &StepFailure, coordinator: NodeId, facts: &impl NodeFacts) -
         None => format!("the key '{}'", escape::abbreviated(step.key.bytes())),
     };
 
-    let (votes, default_reason) = match &step.outcome {
-        Ok(Outcome::Failed(votes)) => (votes, Absence::NotWaitedFor),
-        Ok(Outcome::Indeterminate(votes)) => (votes, Absence::NoAnswer),
+    let (quorum, default_reason) = match &step.outcome {
+        Ok(Outcome::Failed(quorum)) => (quorum, Absence::NotWaitedFor),
+        Ok(Outcome::Indeterminate(quorum)) => (quorum, Absence::NoAnswer),
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
-        // The step sent nothing, so there are no votes.
+        // The step sent nothing, so no replica has replied or failed to.
         outcome => match error(outcome, ReadOrWrite::Write, coordinator, facts) {
             Error::NoQuorum { needed, reachable, missing, .. } => {
                 return Error::NoMajority { of, needed, reachable, missing, is_disk_full: false };
@@ -189,10 +192,10 @@ fn step_error(step: &StepFailure, coordinator: NodeId, facts: &impl NodeFacts) -
 
     Error::NoMajority {
         of,
-        needed: votes.needed.into(),
-        reachable: votes.acks.len(),
-        missing: missing_replicas(votes, ReadOrWrite::Write, default_reason, facts),
-        is_disk_full: has_full_disk(votes),
+        needed: quorum.needed.into(),
+        reachable: quorum.acks.len(),
+        missing: missing_replicas(quorum, ReadOrWrite::Write, default_reason, facts),
+        is_disk_full: has_full_disk(quorum),
     }
 }
 
@@ -243,7 +246,7 @@ pub fn rejected(rejection: Rejection, name_of: &impl Fn(NodeId) -> String) -> Er
 pub struct SilentNode {
     pub id: NodeId,
     pub is_down: bool,
-    /// True if the leader believes that it is alive.
+    /// True if the leader believes from gossip that it is alive.
     pub is_heard: bool,
     /// True if it is up and has lost data.
     pub is_recovering: bool,
@@ -269,12 +272,13 @@ pub fn aborted(
     if matches!(change, Change::Clear(_)) {
         return Error::ClearNeedsNode { label: name };
     }
-    if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
+    let is_last_member = matches!(members, [last] if last.id == silent.id);
+    if is_last_member && silent.keys > 0 {
         return Error::LastCopy { label: name, keys: silent.keys };
     }
 
-    // A node that is down too could be removed together with the leavers, if another member
-    // remains.
+    // A forced removal has failed because one more node is down. The error suggests removing that
+    // node together with the leavers, provided that another member would remain.
     if let Change::ForceRemove(leavers) = change
         && silent.is_down
         && leavers.len() + 1 < members.len()
@@ -318,47 +322,47 @@ pub fn check_confirmed(
 /// Returns the names of the replicas that refused with one of `disk_errors`, if a quorum is
 /// impossible without them.
 fn blocking_disks(
-    votes: &MissingReplicas,
+    quorum: &MissingReplicas,
     disk_errors: &[FailureReason],
     facts: &impl NodeFacts,
 ) -> Option<Vec<String>> {
     let mut names = Vec::new();
-    for (node, reason) in &votes.missing {
+    for (node, reason) in &quorum.missing {
         if disk_errors.contains(reason) {
             names.push(facts.name(*node));
         }
     }
 
-    let other_replicas = votes.acks.len() + votes.missing.len() - names.len();
-    if names.is_empty() || other_replicas >= usize::from(votes.needed) {
+    let other_replicas = quorum.acks.len() + quorum.missing.len() - names.len();
+    if names.is_empty() || other_replicas >= usize::from(quorum.needed) {
         return None;
     }
     Some(names)
 }
 
-fn has_full_disk(votes: &MissingReplicas) -> bool {
-    votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
+fn has_full_disk(quorum: &MissingReplicas) -> bool {
+    quorum.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
 }
 
-fn ack_names(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
-    votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
+fn ack_names(quorum: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
+    quorum.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
 }
 
 /// Lists the replicas that did not count, each with the reason. `default_reason` applies if nothing
 /// more is known.
 fn missing_replicas(
-    votes: &MissingReplicas,
-    attempt: ReadOrWrite,
+    quorum: &MissingReplicas,
+    kind: ReadOrWrite,
     default_reason: Absence,
     facts: &impl NodeFacts,
 ) -> Vec<(String, Absence)> {
-    let mut absences = Vec::with_capacity(votes.missing.len());
-    for &(node, reason) in &votes.missing {
+    let mut absences = Vec::with_capacity(quorum.missing.len());
+    for &(node, reason) in &quorum.missing {
         let absence = match reason {
             FailureReason::NoAnswer => default_reason.clone(),
             FailureReason::TimedOut => Absence::NoAnswer,
             FailureReason::ReadOnly => Absence::DiskFull,
-            FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
+            FailureReason::Stopped if kind == ReadOrWrite::Read => Absence::DiskFailed,
             FailureReason::Stopped => Absence::Stopped,
             FailureReason::Recovering => Absence::Recovering(facts.restore_wait(node)),
             FailureReason::Refused => Absence::Refused,

@@ -4,6 +4,17 @@
 //! The rules are free functions because three callers apply them to different facts: the leader to
 //! its gossip state, the simulated operator (and `plan`) to the true state, and the embedded store
 //! to members that are always up.
+//!
+//! # Forced removal
+//! `removenode --force` removes dead nodes, but those very nodes may block the change. The command
+//! then only clears the obstacle, and the caller has to repeat it:
+//!
+//! - The dead nodes are needed for a majority of the *voters*, the members that elect the leader.
+//!   One survivor [appoints](crate::protocol::election#an-appointment) new voters.
+//! - An earlier change waits for the dead nodes, and can no longer abort because reads already use
+//!   its next ring. The leader *gives up* on them, so that the earlier change can finish.
+//! - The dead nodes are the whole next ring of such a change. An appointment takes the survivor
+//!   back to the old ring.
 
 use std::collections::BTreeSet;
 
@@ -71,8 +82,8 @@ impl AdminCommand {
     }
 }
 
-/// What a node did about a command. A forced removal may first have to unblock the cluster; the
-/// caller then repeats the command until the removal has started.
+/// What a node did about a command that it accepted. A forced removal may first have to unblock the
+/// cluster. The caller then repeats the command until the removal has started.
 #[derive(Debug)]
 pub enum Admitted {
     /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with
@@ -113,13 +124,13 @@ pub enum Rejection {
     /// The joining node's weight gives an invalid number of virtual nodes: zero, or more than
     /// [`MAX_VNODES`].
     InvalidWeight { vnodes: usize },
-    /// No member is called `name`.
+    /// No member is called `label`. `members` lists the names that exist.
     UnknownNode { label: String, members: Vec<String> },
     /// This member already has the joining node's name.
     NameTaken(NodeId),
     /// The ring has [`MAX_NODES`] members.
     RingFull,
-    /// None of these remaining members can vote.
+    /// These members would remain, but all have lost their vote, so they could elect no leader.
     NoVoterStays(Vec<NodeId>),
     /// The node does not answer, but is not known to be dead yet.
     Suspect(NodeId),
@@ -142,6 +153,8 @@ pub struct MemberHealth {
     pub is_up: bool,
     /// Set if the member is unresponsive, but not yet declared dead.
     pub is_suspect: bool,
+    /// Set if the member has lost synced WAL records, and until it is restored
+    /// [may not vote](crate::protocol::election#a-lost-vote).
     pub has_lost_vote: bool,
 }
 
@@ -151,8 +164,11 @@ impl MemberHealth {
         MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
-/// Like [`admission`], but validates the weight first, and puts the node into `zone` if one is
-/// given.
+/// Returns the member that a node called `name` becomes if it joins `topology` with `weight`. It
+/// joins `zone`, or else the smallest zone.
+///
+/// # Errors
+/// [`Rejection::InvalidWeight`], or those of [`admission`].
 pub fn joiner(
     topology: &Topology,
     name: &str,
@@ -177,8 +193,7 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
     }
 }
 
-/// Returns the member that a node called `name` becomes if it joins `topology` with `vnodes`
-/// tokens. It joins the smallest zone.
+/// Like [`joiner`], for a given number of virtual nodes and the smallest zone.
 ///
 /// # Errors
 /// [`Rejection::NameTaken`], [`Rejection::InvalidName`] or [`Rejection::RingFull`].
@@ -199,7 +214,7 @@ pub(crate) fn admission(topology: &Topology, name: &str, vnodes: u16) -> Result<
 }
 
 /// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced`
-/// any number that are down. `keys` counts the keys of the last member.
+/// any number that are down. `count_keys` is called only if the leaver is the last member.
 ///
 /// # Errors
 /// Rejects any other removal, and any that would lose the last voter or the last copy of the data.
@@ -208,7 +223,7 @@ pub fn removal(
     leavers: &BTreeSet<NodeId>,
     forced: bool,
     health: &dyn Fn(NodeId) -> MemberHealth,
-    keys: impl FnOnce() -> u64,
+    count_keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
     let survivors: Vec<NodeId> =
         topology.record().survivors(leavers).iter().map(|member| member.id).collect();
@@ -226,7 +241,7 @@ pub fn removal(
         }
         // The last member has no other node to hand its keys to.
         if survivors.is_empty() {
-            let keys = keys();
+            let keys = count_keys();
             if keys > 0 {
                 return Err(Rejection::LastCopy { node, keys });
             }
@@ -253,12 +268,11 @@ pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> B
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Chooses voters to replace a permanently lost majority: the first members outside `gone` that can
-/// still vote. If a running change can no longer abort, they come from its new ring, provided that
-/// ring has a survivor.
+/// Chooses new voters for a cluster that has permanently lost the nodes in `gone`: the survivors
+/// with the lowest ids that can still vote.
 ///
-/// This bypasses the old voters, which is safe only if they never return. Every dead member must
-/// therefore be in `gone`.
+/// An appointment bypasses the old voters, which is safe only if the missing ones never return.
+/// Every member that is down must therefore be in `gone`.
 ///
 /// # Errors
 /// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
@@ -276,7 +290,9 @@ pub fn appointment(
         return Err(Rejection::SurvivorDown { node, leavers });
     }
 
-    if !record.can_abort() && !record.loses_next_ring(gone) {
+    // If the running change is bound to finish, only members of its next ring become voters.
+    let must_finish_change = !record.can_abort() && !record.loses_next_ring(gone);
+    if must_finish_change {
         survivors.retain(|member| record.next_members().contains(member));
     }
     let candidates: Vec<Member> =
@@ -338,14 +354,15 @@ impl ClusterView<'_> {
             && !committed.record().can_abort()
         {
             if committed.record().loses_next_ring(dead) {
-                // This node is the only survivor, and only an appointment can take it back to the
-                // old ring.
+                // That change removes this node, and all nodes that were to stay are dead. Only an
+                // appointment can take this node back to the old ring.
                 return self.appointment(now, &local.replica, dead).map(Decision::Appoint);
             }
             return Ok(Decision::GiveUpOn(dead.clone()));
         }
 
-        // Only one change runs at a time.
+        // Only one change runs at a time. This node may be leading one, still be committing a
+        // topology, or have to resume the change of an earlier leader.
         if self.agent.change().is_some()
             || !election.is_ready_to_propose()
             || committed.stage().is_some()
@@ -364,8 +381,8 @@ impl ClusterView<'_> {
         command: &AdminCommand,
     ) -> Result<Decision, Rejection> {
         let has_majority = self.missing_voters().is_empty();
-        // A non-voter's gossip may still name a leader that has stepped down for lack of a
-        // majority.
+        // Refer to the leader only while there is a majority. Without one the leader steps down,
+        // but a node that is no voter may still find its name in the gossip.
         if has_majority && let Some(leader) = self.leader() {
             return Err(Rejection::NotLeader(Some(leader)));
         }
@@ -387,8 +404,7 @@ impl ClusterView<'_> {
     ///
     /// # Errors
     /// - Those of [`removal`] and [`appointment`].
-    /// - [`Rejection::Electing`] if no appointment is needed, or while a survivor is suspected or
-    ///   at another epoch: it may be dead, or know a newer topology.
+    /// - [`Rejection::Electing`] if no appointment is needed, or it is too early for one.
     /// - [`Rejection::NotLeader`] if another survivor must make the appointment.
     pub(super) fn appointment(
         &self,
@@ -398,19 +414,21 @@ impl ClusterView<'_> {
     ) -> Result<Vec<NodeId>, Rejection> {
         let committed = self.agent.election().committed();
 
-        // Only a forced removal that cannot get a majority needs new voters.
+        // Only a forced removal needs an appointment, and only if the voters have lost their
+        // majority, or the leavers are the whole next ring of a change that cannot abort.
         let change = self.removal(now, replica, leavers, true)?;
         let is_forced = matches!(change, Change::ForceRemove(_));
-        let has_voters =
-            self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
-        if !is_forced || has_voters {
+        let is_blocked =
+            !self.missing_voters().is_empty() || committed.record().loses_next_ring(leavers);
+        if !is_forced || !is_blocked {
             return Err(Rejection::Electing);
         }
 
         let health = |node| self.health_of(now, node);
         let voters = appointment(committed, leavers, &health)?;
 
-        // Wait until every survivor is known to be up and at this node's epoch.
+        // Wait while a survivor is suspected, because it may be dead too. Also wait while one is at
+        // another epoch, because it may know a newer topology.
         for member in committed.record().survivors(leavers) {
             if health(member.id).is_suspect
                 || self.agent.membership().self_report(member.id).epoch != committed.epoch()
@@ -419,8 +437,8 @@ impl ClusterView<'_> {
             }
         }
 
-        // The same survivor appoints no matter which is asked. Otherwise two could commit different
-        // topologies.
+        // Only the first of the new voters may appoint, whichever survivor got the command.
+        // Otherwise two survivors could commit different topologies.
         if voters.first() != Some(&replica.id()) {
             return Err(Rejection::NotLeader(voters.first().copied()));
         }
@@ -438,12 +456,12 @@ impl ClusterView<'_> {
         let committed = self.agent.election().committed();
         let health = |node| self.health_of(now, node);
         // The store's own count includes values that have expired.
-        let keys = || {
+        let count_keys = || {
             let (keys, _) =
                 list_page(replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
             keys.iter().filter(|key| key.visible).count() as u64
         };
-        removal(committed, leavers, forced, &health, keys)
+        removal(committed, leavers, forced, &health, count_keys)
     }
 
     /// Looks up members or joining nodes by name. Fails if a name is unknown or `names` is empty.

@@ -1,8 +1,12 @@
 //! Startup with `--recover alone`, by which the operator declares that the cluster has no other
 //! node.
 //!
-//! No peer is left to send this node the ring or make it a voter. If the WAL lists other members,
-//! the WAL wins: the operator may be mistaken, and can remove them with `removenode --force`.
+//! A node that has lost synced WAL records usually gets the topology back from its peers. Here no
+//! peer is left, so the node writes a topology of its own, with itself as the only member and
+//! voter.
+//!
+//! If the WAL lists other members beside this node, they stay, because the operator may be
+//! mistaken. `removenode --force` removes them.
 
 use super::Replica;
 use crate::ring::Member;
@@ -11,19 +15,23 @@ use crate::storage::StorageError;
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// Makes the node the sole member and voter, if the WAL lost that fact or was about to record it.
-/// Durable on return.
+/// Makes the node the sole member and voter, in the two cases below. Otherwise changes nothing. The
+/// new topology is durable on return.
 pub(super) fn reclaim_ring(replica: &Replica, name: &Arc<str>) -> Result<(), StorageError> {
     let id = replica.id();
-    let next = replica.topology().next_record();
+    // The last topology in the WAL, with the next epoch.
+    let known = replica.topology().next_record();
+    // Ids are given out in order, so this topology is from before the node joined.
+    let predates_node = id >= known.next_node;
 
-    let (members, next_node) = match next.next_members() {
-        // This node lost its vote while the only voter was leaving, so the handover could not
-        // finish.
-        [only] if only.id == id && next.voters != [id] => (vec![only.clone()], next.next_node),
-        // The WAL has lost every topology that includes this node.
-        _ if id >= next.next_node && replica.store().is_ballot_lost() => {
-            (vec![Member::new(id, Arc::clone(name), next.vnodes)], NodeId(id.0 + 1))
+    let (members, next_node) = match known.next_members() {
+        // The other members are leaving or gone, but this node is not the only voter yet. This
+        // happens if it lost its vote while the only voter was leaving, and so could not take over.
+        [only] if only.id == id && known.voters != [id] => (vec![only.clone()], known.next_node),
+        // The WAL has lost every topology that includes this node. A lost ballot (election state)
+        // shows that synced records are gone, which tells this node from one that has yet to join.
+        _ if predates_node && replica.store().is_ballot_lost() => {
+            (vec![Member::new(id, Arc::clone(name), known.vnodes)], NodeId(id.0 + 1))
         }
         _ => return Ok(()),
     };
@@ -33,7 +41,7 @@ pub(super) fn reclaim_ring(replica: &Replica, name: &Arc<str>) -> Result<(), Sto
         voters: vec![id],
         change: None,
         dead: Vec::new(),
-        ..next
+        ..known
     };
     replica.adopt_durably(&Arc::new(Topology::new(record)))
 }

@@ -1,8 +1,10 @@
-//! Group commit: everything staged while one commit is running shares the next, so one fsync serves
-//! many writes. Commits also schedule the store's maintenance.
+//! Group commit. A write is first only *staged* in memory, and its reply waits for a *commit*,
+//! which writes or fsyncs the WAL. Everything staged while one commit is running shares the next,
+//! so one fsync serves many writes. Commits also schedule the store's maintenance.
 //!
 //! ```text
-//! add --> next group --begin--> running group --WAL write or fsync--> release deferred effects
+//! add --> next group --begin--> running group --take_running--> the node does the I/O, and
+//!                                                               releases the effects --> finish
 //! ```
 
 use super::{Durability, Now};
@@ -10,7 +12,7 @@ use crate::protocol::agent::DurableWrite;
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::{Refusal, Reply};
 use crate::storage::store::Store;
-use crate::storage::wal::SYNC_INTERVAL;
+use crate::storage::wal::{SYNC_INTERVAL, WalPosition};
 use crate::types::{Duration, ErrorCode, NodeId, Time};
 
 /// The pause between compaction steps: short enough to keep up with writers, while letting requests
@@ -45,9 +47,19 @@ struct CommitGroup {
     deferred: Vec<Deferred>,
     /// The strongest durability requested; `None` if nothing is waiting.
     durability: Option<Durability>,
-    /// The strongest request below [`Durability::Synced`]: the commit covers the WAL up to this
-    /// position.
-    covered: Option<Durability>,
+    /// The highest position requested with [`Durability::Policy`].
+    covered: Option<WalPosition>,
+}
+
+impl CommitGroup {
+    /// Returns true if this commit is known to provide `durability`. Never true for `Synced`, which
+    /// has no position to compare.
+    fn covers(&self, durability: Durability) -> bool {
+        match (durability, self.covered) {
+            (Durability::Policy(position), Some(covered)) => position <= covered,
+            _ => false,
+        }
+    }
 }
 
 impl GroupCommit {
@@ -63,18 +75,15 @@ impl GroupCommit {
     /// Requests a commit with `durability`, and defers an effect until it completes. Joins the
     /// running commit if that already covers the WAL position.
     pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
-        // `Synced` has no position to compare, so it always waits for the next commit.
-        let position = match durability {
-            Durability::Policy(_) => Some(durability),
-            Durability::None | Durability::Synced => None,
-        };
         let group = match &mut self.running {
-            Some(running) if position.is_some() && running.covered >= position => running,
+            Some(running) if running.covers(durability) => running,
             _ => &mut self.next,
         };
 
         group.durability = group.durability.max(Some(durability));
-        group.covered = group.covered.max(position);
+        if let Durability::Policy(position) = durability {
+            group.covered = group.covered.max(Some(position));
+        }
         if let Some(deferred) = deferred {
             group.deferred.push(deferred);
         }
@@ -97,8 +106,8 @@ impl GroupCommit {
         Some((group.durability?, group.deferred))
     }
 
-    /// Schedules maintenance after a commit. Reuses the commit's `drained` buffer, which saves an
-    /// allocation.
+    /// Schedules maintenance after a commit. `drained` is the emptied list from `take_running`.
+    /// The next group reuses it, which saves an allocation.
     pub(super) fn finish(&mut self, now: &Now, drained: Vec<Deferred>) {
         if self.next.deferred.is_empty() {
             self.next.deferred = drained;

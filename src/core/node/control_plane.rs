@@ -2,12 +2,13 @@
 //! topologies that it commits, and decides which peers to ignore.
 //!
 //! Two kinds of peer are ignored:
-//! - A *rolled-back* node has lost synced WAL records without noticing, for example in a restore
-//!   from backup. Every node acts as a [`Witness`]: it remembers how far each peer's WAL was
-//!   synced, and notices if that goes backwards.
-//! - A *removed* node that is restarted may form a second cluster with a higher epoch, whose
-//!   topology would replace ours and could clear all keys. A node that has just left gets a grace
-//!   period, because it still has clients to serve and may be leading its own removal.
+//! - A node *distrusts* a peer that has lost synced WAL records without noticing, for example in a
+//!   restore from backup. Every node acts as a [`Witness`]: it remembers how far each peer's WAL
+//!   was synced, and notices if that goes backwards.
+//! - A node *shuns* a peer that was removed. If restarted, that peer may form a second cluster with
+//!   a higher epoch, whose topology would replace ours and could clear all keys. A peer that has
+//!   just left may first *linger* for a grace period, because it still has clients to serve and may
+//!   be leading its own removal.
 
 use std::collections::BTreeMap;
 
@@ -26,11 +27,11 @@ use crate::types::{Duration, Limits, NodeId, Time};
 
 /// How long a node that has left the ring may take to finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
-/// Limits how many missed joins get a grace period. Older ones are unlikely to have ended within
-/// [`MAX_LINGER`].
+/// Of the joins that a node has missed, only this many of the latest get a grace period. Older ones
+/// are unlikely to have ended within [`MAX_LINGER`].
 const MAX_MISSED_JOINS: usize = 8;
 
-/// A node's view of the cluster.
+/// A node's agent, and what the node knows about the peers to ignore.
 #[derive(Debug)]
 pub(super) struct ControlPlane {
     agent: Agent,
@@ -64,6 +65,7 @@ impl ControlPlane {
         if self.wake_at > now.monotonic {
             return;
         }
+        // For testing: with rare branches enabled, one timer in 50 starts an election early.
         if local.takes_rare_branch(50) && !self.agent.election().is_leader() {
             self.agent.campaign_soon(now.monotonic);
         }
@@ -77,7 +79,8 @@ impl ControlPlane {
         self.agent.on_client_answer(now.monotonic, from, sent);
     }
 
-    /// Calls the agent, and carries out its effects.
+    /// Runs `call` on the agent, with the monotonic time, a source of random numbers and an outbox.
+    /// Then carries out the outbox: WAL writes, messages, events and ring change requests.
     pub(super) fn with_agent(
         &mut self,
         now: &Now,
@@ -89,7 +92,8 @@ impl ControlPlane {
         call(&mut self.agent, now.monotonic, &mut || local.rng.next_u64(), &mut out);
         self.wake_at = self.agent.wake_at();
 
-        // Log votes and incarnations. The agent hears back when the commit ends.
+        // Log the election state (`Ballot`) and the gossip incarnation. The agent announces them
+        // only after their commit, which fsyncs under every sync policy.
         for write in out.writes {
             let logged = match &write {
                 DurableWrite::Ballot { ballot, .. } => {
@@ -99,8 +103,8 @@ impl ControlPlane {
                     local.replica.store().log_incarnation(*incarnation)
                 }
             };
-            // Fsync under every policy before the agent acts on the write. For incarnations, see
-            // `Node::release_agent_write`.
+            // An incarnation goes on even if it could not be logged, because a node with a full
+            // disk must still announce it: see `Node::release_agent_write`.
             if logged.is_ok() || matches!(write, DurableWrite::Incarnation(_)) {
                 local.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
@@ -137,11 +141,11 @@ impl ControlPlane {
         handoff: &mut HintedHandoff,
         topology: &Arc<Topology>,
     ) {
-        // A new version at or below the last clear would count as deleted.
+        // Move the clock past the last clear, or new writes would count as deleted by it.
         local.clock.observe(now.wall, topology.record().cleared_before);
         if topology.epoch() > local.replica.topology_epoch() {
-            // The replica refuses if its WAL has failed, but operations are still planned with the
-            // new topology.
+            // A fence makes the replica adopt the topology. If its WAL has failed, it refuses the
+            // fence but keeps the topology in memory, so the coordinator still plans with it.
             let fence = Request::Fence { topology: Arc::clone(topology) };
             if local.replica.stage(now.wall, &fence).is_ok() {
                 local.commits.add(Durability::Synced, None);
@@ -192,8 +196,9 @@ impl ControlPlane {
 
         self.lingering.retain(|_, until| now.monotonic < *until);
 
-        // While it was down, this node may have missed an entire aborted join. That joiner has
-        // clients too. A node that knew no ring yet has missed nothing.
+        // A join may have begun and aborted while this node was down. That joiner is in neither
+        // topology, but has clients too. Ids are assigned in order, so its id lies between the two
+        // `next_node`s. A node that knew no ring yet has missed nothing.
         let end = next.record().next_node;
         let start = if last.nodes().is_empty() { end } else { last.record().next_node };
         let missed_joiners = (start.0..end.0).rev().take(MAX_MISSED_JOINS).map(NodeId);

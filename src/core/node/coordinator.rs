@@ -4,7 +4,9 @@
 //! If too few replicas are believed alive, the coordinator fails the request without sending
 //! anything, because no node may hold a write that was reported as failed (KV-6).
 //!
-//! Each operation runs as a [`Task`]. A plain get or put only takes the top row:
+//! Each operation runs as a [`Task`]. It starts with a *plan*: the replicas to ask and the quorum
+//! to reach. After every reply and timer, [`Coordinator::drive`] asks the operation what to do
+//! next. Most gets and puts only take the top row:
 //!
 //! ```text
 //! request --plan--> running ---quorum or deadline---> answered --drained--> removed
@@ -17,8 +19,15 @@
 //! ```
 //!
 //! A task can time out in any state. Once answered, it stays to collect late replies and leave
-//! hints. See [`updates`], [`shared_reads`] and [`transactions`] for everything beyond plain gets
-//! and puts.
+//! hints.
+//!
+//! - An [*update*](updates) is an atomic read-modify-write, such as an increment. It runs Paxos on
+//!   its key.
+//! - A get or put is *outvoted* if it misses its majority because replicas have promised a
+//!   concurrent update a higher ballot. It then waits for a [*shared read*](shared_reads): one
+//!   repeated get that serves all outvoted requests of the key.
+//! - A transaction runs as a [*procedure*](transactions), which starts one task for each of its
+//!   reads and writes (its *steps*).
 
 mod request;
 mod shared_reads;
@@ -76,7 +85,7 @@ pub(super) struct Context<'a> {
 /// Why a task is driven.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wakeup {
-    /// Its timer fired because a reply is missing. Resends are subject to the retry budget.
+    /// Its timer fired because a reply is missing. The [`ResendBudget`] may withhold the resends.
     Retry,
     /// Any other cause, such as its start, a reply or a new plan.
     Other,
@@ -99,23 +108,30 @@ impl Coordinator {
     pub(super) fn request(
         &mut self,
         cx: &mut Context<'_>,
-        operation: OperationId,
+        operation_id: OperationId,
         request: ClientRequest,
     ) {
         cx.local.watch_clock(cx.now);
         match &request.op {
             ClientOp::Transaction(transaction) => {
                 let transaction = Arc::clone(transaction);
-                self.procedures.add_transaction(cx.now, cx.local, operation, transaction, &request);
-                self.resume_procedure(cx, ProcedureId::Client(operation));
+                self.procedures.add_transaction(
+                    cx.now,
+                    cx.local,
+                    operation_id,
+                    transaction,
+                    &request,
+                );
+                self.resume_procedure(cx, ProcedureId::Client(operation_id));
             }
             _ => {
-                self.start_task(cx, operation, request, TaskOwner::Client, None);
+                self.start_task(cx, operation_id, request, TaskOwner::Client, None);
             }
         }
     }
 
-    /// Handles a replica's reply to one attempt of a task. `sent` is when the request was sent.
+    /// Handles a replica's reply to a request that was `sent` at the given time. Ignores the reply
+    /// if the task has begun another attempt since, for example with a new version.
     pub(super) fn on_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -136,7 +152,9 @@ impl Coordinator {
             task.confirmed.push(from);
         }
 
-        // Tell a plain put which versions must have come from a clock that is ahead.
+        // A replica may reply that it has a newer version. If its time is after the horizon, it is
+        // from the future: a wrong clock issued it, and the put must retry above it. The horizon
+        // allows for skew, unless all nodes read the same clock.
         if task.written.is_some() && !task.is_update {
             let wall = cx.now.wall;
             let is_shared = cx.local.clock_watch.is_shared;
@@ -144,9 +162,9 @@ impl Coordinator {
             operation.set_horizon(horizon);
         }
 
-        // After a process pause, replies arrive before the timer fires. A late delete must not
-        // write its tombstone with a new version, or it would delete values written after its
-        // client gave up.
+        // After a process pause, a reply can arrive past the deadline but before the timer fires.
+        // If that reply completed the read of a delete, the tombstone would get a new version, and
+        // delete values written after the client gave up. So the delete times out instead.
         let is_overdue = !task.is_answered && cx.now.monotonic > task.request.deadline;
         if is_overdue && matches!(task.request.op, ClientOp::Delete) {
             operation.on_time(cx.now.monotonic);
@@ -163,8 +181,8 @@ impl Coordinator {
     /// Runs the timers that are due.
     pub(super) fn on_time(&mut self, cx: &mut Context<'_>) {
         while let Some((mut task, mut operation)) = self.tasks.take_due(cx.now) {
-            // The task's replicas may have left in an aborted ring change, so no refusal would
-            // trigger a replan.
+            // A task normally learns of a new epoch when a replica refuses its request. But the
+            // replicas may have left in an aborted ring change and never reply, so check here too.
             let is_outdated =
                 !task.is_answered && task.planned.epoch < cx.local.replica.topology_epoch();
             if is_outdated {
@@ -178,10 +196,10 @@ impl Coordinator {
         }
 
         // Start the shared reads and the procedures whose pause is over.
-        while let Some((operation, get)) =
+        while let Some((operation_id, get)) =
             self.shared_reads.take_due(cx.now, &self.tasks, TaskId(self.next_task))
         {
-            self.start_task(cx, operation, get, TaskOwner::SharedRead, None);
+            self.start_task(cx, operation_id, get, TaskOwner::SharedRead, None);
         }
         while let Some(id) = self.procedures.take_due(cx.now) {
             self.resume_procedure(cx, id);
@@ -197,7 +215,7 @@ impl Coordinator {
         }
     }
 
-    /// Schedules a sweep for abandoned transactions, if the store may hold any.
+    /// Schedules a *sweep*, which resolves abandoned transactions, if the store may hold any.
     pub(super) fn schedule_sweep(&mut self, now: &Now, local: &Local) {
         self.procedures.schedule_sweep(now, local);
     }
@@ -219,6 +237,7 @@ impl Coordinator {
         task_operations.chain(self.procedures.operations())
     }
 
+    /// Returns `true` if the client of `operation` is still waiting for a response.
     pub(super) fn owes_answer(&self, operation: OperationId) -> bool {
         if self.procedures.serves(operation) {
             return true;
@@ -237,20 +256,22 @@ impl Coordinator {
         !self.updates.is_empty()
     }
 
-    /// Starts a task. A `goal` makes it an update regardless of the request. Returns `None` if
-    /// planning fails.
+    /// Starts a task for `request`. A transaction step may pass `update_goal`, to run an update
+    /// with that goal instead of the request's `op`.
+    ///
+    /// If planning fails, the `owner` gets the error at once, and this returns `None`.
     fn start_task(
         &mut self,
         cx: &mut Context<'_>,
         operation_id: OperationId,
         request: ClientRequest,
         owner: TaskOwner,
-        goal: Option<Goal>,
+        update_goal: Option<Goal>,
     ) -> Option<TaskId> {
         let id = TaskId(self.next_task);
         let mut task = Box::new(Task::new(cx.now, id, operation_id, request, owner));
 
-        let planned = match goal {
+        let planned = match update_goal {
             Some(goal) => self.plan_update(cx, &mut task, goal).map(Box::new),
             None => self.plan(cx, &mut task),
         };
@@ -300,6 +321,7 @@ impl Coordinator {
                     plan.current.replicas = cx.spread(plan.current.replicas);
                 }
 
+                // The read of a delete is not a client's read, so it leaves the cache alone.
                 let cache = if op.is_write() { CacheMode::Peek } else { cache };
                 let mut get =
                     Box::new(Operation::get(plan, repair, key, cache, absent, now, deadline));
@@ -321,7 +343,8 @@ impl Coordinator {
         task: &mut Task,
         goal: Goal,
     ) -> Result<Operation, Unavailable> {
-        // This fails if there are no nodes, or too few for the level.
+        // Only check that the ring has enough nodes for the level. Paxos needs a majority even if
+        // the level asks for less, so it gets its own plan.
         cx.local.replica.topology().write_plan(task.key().token(), task.request.level)?;
         let plan = task.majority_plan(cx.local);
         let absent = cx.absent(&plan.current, plan.next.as_ref())?;
@@ -338,11 +361,11 @@ impl Coordinator {
     ) {
         let mut is_retry = wakeup == Wakeup::Retry;
         loop {
-            // A step may have replaced the operation.
+            // This is inside the loop because `Step::Outvoted` replaces the operation.
             operation.set_clocks(cx.now.monotonic, cx.now.wall);
             let step = operation.poll();
 
-            // Any other step starts a new round, whose requests are not retries.
+            // The requests that follow any other step, such as a new ballot, are not retries.
             if !matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. }) {
                 is_retry = false;
             }
@@ -369,18 +392,20 @@ impl Coordinator {
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
                     *operation = self.shared_reads.join(cx.now, cx.local, &mut task, goal);
                 }
-                // If that read is outvoted too, a new task repeats it, or it becomes an update.
+                // The shared read itself is outvoted. A new task repeats it after a pause.
                 Step::Outvoted(Goal::Get { ballot })
                     if self.shared_reads.read_again(cx.now, cx.local, &task, ballot) =>
                 {
                     return self.tasks.remove(&task);
                 }
+                // The shared read has waited long enough, and takes a ballot of its own.
                 Step::Outvoted(goal) => {
                     *operation = self.updates.continue_as_update(cx.local, &mut task, goal);
                 }
 
                 Step::Answer(outcome) => self.on_outcome(cx, &mut task, outcome, &operation),
-                // Nobody needs the remaining replies, and the deadline may be a minute away.
+                // An answered shared read needs no more replies, and its deadline may be a minute
+                // away.
                 Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => {
                     return self.tasks.remove(&task);
                 }
@@ -414,8 +439,8 @@ impl Coordinator {
         }
     }
 
-    /// Delivers a task's outcome, unless the request has more to do: wait for an intent, or write a
-    /// delete's tombstone.
+    /// Delivers a task's outcome, unless the request has more to do: wait for a transaction, or
+    /// write a delete's tombstone.
     fn on_outcome(
         &mut self,
         cx: &mut Context<'_>,
@@ -431,8 +456,9 @@ impl Coordinator {
             return self.share_outcome(cx, task, &outcome, operation);
         }
 
-        // A client that reads a transaction's intent waits until the intent is resolved. A read
-        // below a majority guarantees no ordering, so it returns the old value instead.
+        // An intent is a write whose transaction may or may not have committed. A client that reads
+        // one waits until it is resolved, then reads again. A read below a majority guarantees no
+        // ordering, so it returns the old value instead.
         if let Outcome::Found { entry: Some(entry), .. } = &outcome
             && let Some(intent) = entry.intent()
             && task.owner == TaskOwner::Client
@@ -472,18 +498,20 @@ impl Coordinator {
         }
 
         match outcome {
-            // The update stored the entry only to complete a read.
+            // An outvoted get became this update, which stored the entry only to read it.
             Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
                 Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE }
             }
-            // If the shared read is stalled, its missing replicas are the cause, not contention.
+            // The task timed out waiting for a shared read. If that read is waiting for replicas,
+            // report them as the cause instead of contention.
             Outcome::Contended { .. } if task.is_waiting => {
                 match self.stall_of_shared_read(now, task) {
                     Some(missing) => Outcome::Indeterminate(missing),
                     None => outcome,
                 }
             }
-            // Any entries that the update sent only repeated other clients' writes.
+            // The update had no effect. If it sent entries, they only repeated other clients'
+            // writes, so the answer must not report one as its own.
             Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => {
                 task.written = None;
                 outcome
@@ -511,8 +539,10 @@ impl Coordinator {
         self.deliver(cx, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
-    /// Delivers a task's response to its owner. A step sees a missing key as a tombstone at
-    /// `floor`, the version up to which tombstones may have been purged.
+    /// Delivers a task's response to its owner: a client, or a transaction's procedure.
+    ///
+    /// A procedure sees a missing key as a tombstone at `floor`, the version up to which tombstones
+    /// may have been purged.
     fn deliver(
         &mut self,
         cx: &mut Context<'_>,
@@ -538,7 +568,8 @@ impl Coordinator {
             }
         };
 
-        // Tell observers when a step has stored a committed value under a user's key.
+        // Tell observers when a step has stored a committed value under a user's key. If the step
+        // only stored the old value again, the entry's id is still the older version.
         let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
         if cx.local.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
             cx.local.emit(NodeEvent::Applied(answer));
@@ -551,12 +582,12 @@ impl Coordinator {
         let timeout_error = self.procedures.wait_failure(&id, |task| self.stall_of(cx.now, task));
         match self.procedures.resume(cx.now, cx.local, id.clone(), timeout_error) {
             Next::Nothing => {}
-            Next::Retry(operation, request) => self.request(cx, operation, request),
-            Next::Steps(operation, steps) => {
+            Next::Retry(operation_id, request) => self.request(cx, operation_id, request),
+            Next::Steps(operation_id, steps) => {
                 let mut tasks = Vec::with_capacity(steps.len());
                 for (number, (request, goal)) in steps.into_iter().enumerate() {
                     let owner = TaskOwner::Step(Box::new(StepId { procedure: id.clone(), number }));
-                    tasks.push(self.start_task(cx, operation, request, owner, goal));
+                    tasks.push(self.start_task(cx, operation_id, request, owner, goal));
                 }
                 self.procedures.on_steps_started(&id, tasks);
             }
@@ -607,14 +638,15 @@ impl Coordinator {
         self.shared_reads.end_or_repeat(cx.now, &self.tasks, task);
     }
 
-    /// Takes a waiting task, unless it has timed out: a delete must not write its tombstone after
-    /// its deadline.
+    /// Takes a task that waits for a shared read, unless it has timed out: a delete must not write
+    /// its tombstone after its deadline. The task's operation is idle, and only keeps the deadline.
     fn take_waiting(&mut self, now: &Now, id: TaskId) -> Option<RunningTask> {
         self.tasks.take_if(id, |task| task.request.deadline > now.monotonic)
     }
 
-    /// Acknowledges a put if the shared read `found` it, or a plain put that overwrote it.
-    /// Otherwise retries it as an update.
+    /// Continues an outvoted put after its shared read. The put succeeds if a quorum has stored it,
+    /// and the read has `found` it or a plain put that overwrote it. Otherwise it is retried as an
+    /// update.
     fn resume_put(
         &mut self,
         cx: &mut Context<'_>,
@@ -628,8 +660,9 @@ impl Coordinator {
             acks.ack(node);
         }
 
-        // The read must have found a plain put (one without a lineage) that is at least as new as
-        // this one, but not from the future. `shared_reads` explains why that is safe.
+        // An entry with a lineage came from an update, which may have read the key without seeing
+        // this put. A version from the future may have been written long before this put. Neither
+        // counts as overwriting it: see "Safety" in `shared_reads`.
         if let Some((_, version)) = task.write()
             && let Some(found) = found
             && found.lineage.is_none()
@@ -720,12 +753,12 @@ impl Context<'_> {
     }
 
     /// Returns the replicas that are believed dead, or an error if too few remain. A suspect counts
-    /// as alive, because it may still refute.
+    /// as alive, because it may still refute the suspicion.
     fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
         let mut absent =
             believed_dead(current, next, |node| self.control.agent().membership().is_up(node))?;
 
-        // In tests, sometimes treat a live replica as dead.
+        // In tests, treat one in 20 replicas as dead.
         for &node in current.replicas.as_slice() {
             if self.local.takes_rare_branch(20) {
                 absent.push(node);

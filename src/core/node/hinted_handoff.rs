@@ -1,5 +1,8 @@
 //! Hinted handoff: stores the writes that a replica missed, and delivers them when the replica is
 //! back.
+//!
+//! [`Hints`] holds the hints, and decides which are due and which have expired. This module sends a
+//! due hint to its *target* as a put, and acts on the reply.
 
 use super::local::Local;
 use super::{NodeEvent, Now};
@@ -28,7 +31,8 @@ impl HintedHandoff {
         self.check_at
     }
 
-    /// Stores `entry` as a hint for `target`, which the put did not reach.
+    /// Stores `entry` as a hint for `target`, which `put` did not reach. The hint remembers `put`,
+    /// in case `target` [confirms it late](Self::on_late_confirmation).
     pub(super) fn keep(
         &mut self,
         now: &Now,
@@ -39,7 +43,7 @@ impl HintedHandoff {
         entry: Entry,
     ) {
         let end = self.hints.keep(target, key.clone(), entry, put, now.monotonic);
-        // The operation may have been planned with an older ring.
+        // The operation may have chosen `target` from an older ring.
         if !local.replica.topology().is_replica(target, key.token()) {
             self.redirect(local);
         }
@@ -66,7 +70,8 @@ impl HintedHandoff {
     pub(super) fn deliver(&mut self, now: &Now, local: &mut Local, membership: &Membership) {
         let due = self.hints.due(now.monotonic, |target| membership.is_up(target));
         for (id, Hint { target, key, entry, .. }) in due {
-            // The target would refuse the hint. It is redirected when the ring change ends.
+            // A ring change has taken the key from the target, which would refuse the hint. The
+            // hint is redirected to the key's new replicas when the change ends.
             if !local.replica.topology().is_replica(target, key.token()) {
                 continue;
             }
@@ -81,8 +86,8 @@ impl HintedHandoff {
         }
     }
 
-    /// Handles the reply to a hint. If the target has a newer topology, returns it: the caller
-    /// adopts that topology, then [delivers](Self::deliver) again.
+    /// Handles the reply to hint `id`, which left at the time `sent`. If the target has a newer
+    /// topology, returns it: the caller adopts that topology, then [delivers](Self::deliver) again.
     pub(super) fn on_reply(
         &mut self,
         now: &Now,
@@ -105,11 +110,15 @@ impl HintedHandoff {
         match answer {
             Ok(Reply::Stored { .. }) => self.end(local, id, HintOutcome::Delivered),
             Ok(_) => self.hints.retry(id),
+            // The target no longer accepts a version this old.
             Err(Refusal::BelowFloor { .. }) => self.end(local, id, HintOutcome::TooOld),
+            // This node's topology is older than the target's.
             Err(Refusal::Stale { topology }) => {
                 self.hints.retry(id);
                 return Some(topology);
             }
+            // The target's topology is older. Its reply to the new one arrives here under the same
+            // hint id, and the `Ok(_)` arm then retries the hint.
             Err(Refusal::Behind { .. }) => {
                 let request_id = RequestId::Hint { run: local.run(), id, sent: now.monotonic };
                 local.send_topology(from, request_id);
@@ -154,6 +163,7 @@ impl HintedHandoff {
         }
     }
 
+    /// Removes hint `id`, and tells observers why.
     fn end(&mut self, local: &mut Local, id: u64, outcome: HintOutcome) {
         let Some(Hint { target, key, .. }) = self.hints.end(id, outcome) else { return };
         if local.is_observed {

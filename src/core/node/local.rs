@@ -1,4 +1,6 @@
 //! The bottom layer of a node: its replica, clock and outbox. Every other part works through these.
+//!
+//! For *run* and *witness*, see the [terms](crate::protocol#terms) of the protocol.
 
 use super::commit::GroupCommit;
 use super::wall_clock::ClockWatch;
@@ -25,9 +27,10 @@ pub(super) struct Local {
     pub takes_rare_branches: bool,
     /// Identifies this run of the node, from start to stop. Every outgoing message carries it.
     run: RunId,
-    /// How far the WAL is synced. Every outgoing message carries it, so that peers can detect a
-    /// rollback.
+    /// How far the WAL is synced. Every outgoing message carries it, so that witnesses can detect a
+    /// rollback. It is `None` until the node has recovered its data and joined a ring.
     claim: Option<WalClaim>,
+    /// The outbox: messages and events that the runtime has not taken yet.
     outputs: Vec<NodeOutput>,
 }
 
@@ -82,6 +85,7 @@ impl Local {
         self.send(to, request_id, Body::Answer(answer));
     }
 
+    /// Asks the node `to` to adopt this node's topology.
     pub(super) fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
         let fence = Request::Fence { topology: self.replica.topology() };
         self.send(to, request_id, Body::Request(fence));
@@ -95,17 +99,19 @@ impl Local {
         self.outputs.push(output);
     }
 
+    /// Hands over the outbox in exchange for `outputs`, whose allocation is reused.
     pub(super) fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
         std::mem::swap(&mut self.outputs, outputs);
     }
 
-    /// Refreshes the WAL position that outgoing messages report.
+    /// Refreshes the WAL position that outgoing messages report. `adopted` is the newest topology
+    /// that the node has adopted.
     pub(super) fn update_claim(&mut self, adopted: &Topology) {
         let Some(synced) = self.replica.mark() else { return };
         match &mut self.claim {
             Some(claim) => claim.synced = synced,
-            // Until a ring includes this node, its id may be reassigned to a node with a different
-            // WAL.
+            // Claim nothing until a ring includes this node, because until then its id may be
+            // reassigned to a node with a different WAL.
             None if adopted.name(self.replica.id()).is_none() => {}
             None => self.claim = Some(WalClaim { first: synced, synced }),
         }
@@ -118,8 +124,8 @@ impl Local {
         self.run = RunId(self.rng.next_u64());
         self.claim = None;
 
-        // If the WAL fails here, the node serves nothing anyway, and the witness will tell the next
-        // run again.
+        // Log the rollback and request an fsync. An error can be ignored: a node with a failed WAL
+        // serves nothing, and the witness reports the rollback again after a restart.
         if self.replica.mark_rolled_back().is_ok() {
             self.commits.add(Durability::Synced, None);
         }
@@ -130,16 +136,17 @@ impl Local {
         self.clock_watch.check(now, &mut self.clock, self.replica.store(), &mut self.commits);
     }
 
-    /// Issues the version for a clear. It exceeds every version that the node has issued or seen,
-    /// even future ones.
+    /// Issues the version up to which `clear --data` deletes all entries. It exceeds every version
+    /// that the node has issued or seen, even one [from the future](crate::protocol::hlc).
     pub(super) fn clear_version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
 
-        // After a backward clock step, this makes the clock notice that its last version lies in
-        // the future.
+        // Only the time matters in this call. If the wall clock has stepped back, the hybrid clock
+        // notices that its last version now lies in the future.
         self.clock.observe(now.wall, Version::ZERO);
-        // Leave a margin, because other coordinators may have just issued versions above the latest
-        // future one.
+
+        // Go above the latest future timestamp. Add a margin, because other coordinators may have
+        // just issued versions above that timestamp too.
         let above = match self.clock.future() {
             Some(time) => Version { time: time + MAX_AHEAD, ..Version::ZERO },
             None => Version::ZERO,

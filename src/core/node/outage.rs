@@ -1,5 +1,8 @@
 //! Reasons why a running node cannot serve clients, as printed by `kvsim node` and reported by
 //! `/healthz`.
+//!
+//! A node that may have lost data is *recovering* until the leader *restores* it, by copying its
+//! ranges from the other replicas.
 
 use std::collections::BTreeSet;
 
@@ -67,8 +70,8 @@ impl NodeOutage {
 }
 
 impl RestoreWait {
-    /// Finds what the `recovering` nodes wait for. `health` is `None` for a node that does not
-    /// answer. O(ranges).
+    /// Finds the nodes that block the restores of the `recovering` nodes. `health` returns `None`
+    /// for a node that is down. O(ranges).
     #[doc(hidden)]
     pub fn new(
         topology: &Topology,
@@ -76,7 +79,8 @@ impl RestoreWait {
         health: &dyn Fn(NodeId) -> Option<DataHealth>,
     ) -> RestoreWait {
         let record = topology.record();
-        // Computed up front, because each failed request looks them up once per range.
+        // Ask for each node's health up front. This runs for every failed request, and `awaited_by`
+        // would ask again for every range.
         let members = topology.nodes().into_iter().map(|member| member.id);
         let mut down = Vec::new();
         let mut all_recovering = Vec::new();
@@ -91,7 +95,7 @@ impl RestoreWait {
         let is_recovering = |node| all_recovering.contains(&node);
         let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
 
-        // A restore needs donors for the data, and a majority of voters to elect its leader.
+        // A restore needs replicas to copy from, and a majority of voters to elect a leader.
         let mut awaited = BTreeSet::new();
         for &node in recovering {
             awaited.extend(awaited_by(topology, node, is_up, is_recovering));
@@ -109,6 +113,7 @@ impl RestoreWait {
     }
 }
 
+/// Returns the reason why the node cannot serve, if any. The first one that applies wins.
 pub(super) fn outage(replica: &Replica, agent: &Agent) -> Option<NodeOutage> {
     let wait = || restore_wait(replica.id(), agent, &[replica.id()]);
     if let Some(failure) = replica.store().failure() {
@@ -126,11 +131,13 @@ pub(super) fn outage(replica: &Replica, agent: &Agent) -> Option<NodeOutage> {
     }
 }
 
+/// Calls [`RestoreWait::new`] with the health of each node, as the node `me` knows it from gossip.
 pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> RestoreWait {
     let membership = agent.membership();
     let health = |node| {
         let report = membership.self_report(node);
-        // A freshly started node assumes that all peers are up, even those it has never heard from.
+        // A freshly started node assumes that all peers are up. Count a peer as up only after it
+        // has been heard from: until then its incarnation is 0.
         let has_reported = node == me || report.incarnation > 0;
         if has_reported && membership.is_up(node) { Some(report.condition) } else { None }
     };
@@ -139,9 +146,9 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
 
 fn is_removed(replica: &Replica, agent: &Agent) -> bool {
     let topology = replica.topology();
-    // A ring that has not assigned this id yet predates the node's join, so it does not imply a
-    // removal.
-    let has_left_ring =
-        replica.id() < topology.record().next_node && topology.name(replica.id()).is_none();
+    // Ids are assigned in order. A topology from before the node's join lacks the node too, so the
+    // node has left only if its id is already assigned.
+    let is_id_assigned = replica.id() < topology.record().next_node;
+    let has_left_ring = is_id_assigned && topology.name(replica.id()).is_none();
     has_left_ring || agent.membership().is_removed(replica.id())
 }

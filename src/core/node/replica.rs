@@ -5,12 +5,14 @@
 //! [`Replica::commit`] then provides. This lets a caller stage many requests and commit each WAL
 //! once.
 //!
-//! To *fence* a replica is to raise its epoch, so that it refuses requests planned with an older
-//! ring. The epoch is checked twice: against the topology, which a refusal can pass on to the
-//! sender, and in the store under the shard lock, which closes the race with a fence. Adoption
-//! updates the two in the same order, so a stale sender always gets a newer topology. Until a new
-//! epoch is fsynced, every reply waits for that fsync.
+//! # Fencing
+//! A *fence* makes the replica *adopt* a newer topology, and refuse requests from older epochs. The
+//! replica checks a request's epoch twice. It first compares it with its topology, which a refusal
+//! can pass on to the sender. The store then checks again under the shard lock, because another
+//! thread may have applied a fence in between. Until a new epoch is fsynced, every reply waits for
+//! that fsync.
 //!
+//! # Lost data
 //! A replica that may have lost acknowledged writes is restricted until the leader has restored it:
 //!
 //! ```text
@@ -20,11 +22,15 @@
 //!  |   +---synced records are lost-------> rolled back (no reads, puts or vote) ---+
 //!  +-----------------------------------restored------------------------------------+
 //! ```
+//!
+//! Both restricted states count as [recovering](Replica::is_recovering). A rolled-back replica also
+//! has [`LOST_VOTE`] as its election state, which the store calls its *ballot*. That is unrelated
+//! to the ballot of a key, which belongs to the Paxos rounds of an update.
 
 mod foreign_ranges;
 mod transfer;
 
-use self::foreign_ranges::{dropped_ranges, has_missed};
+use self::foreign_ranges::{dropped_ranges, may_leave_foreign_data};
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
@@ -83,8 +89,10 @@ pub struct Replica {
     topology: ArcSwap<Topology>,
     /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// The epoch that is adopted but not yet fsynced, or 0 if there is none. The epoch is shifted
-    /// left by one bit, to make room for the flag [`EPOCH_STAGED`].
+    /// Tracks an adopted epoch until it is fsynced. It takes these values in turn:
+    /// - `2 * epoch`: the epoch is being adopted, and its record may not be in the WAL yet.
+    /// - `2 * epoch | EPOCH_STAGED`: the record is in the WAL, so the next fsync covers it.
+    /// - 0: the epoch is on disk.
     unsynced_epoch: AtomicU64,
     recovering: AtomicBool,
     has_foreign_data: AtomicBool,
@@ -147,8 +155,10 @@ impl Replica {
         self.sync_wal()
     }
 
-    /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if
-    /// none of its votes can be in flight, and it has voted in no later term.
+    /// Lets a node that has lost its vote take part in elections again. It logs a vote for itself
+    /// in `term`, so that it votes only in later terms.
+    ///
+    /// Safe only if none of the node's votes can be in flight, and none was in a later term.
     pub(crate) fn replace_lost_vote(
         &self,
         recovered: &mut RecoveredState,
@@ -209,8 +219,8 @@ impl Replica {
         self.store.sync()
     }
 
-    /// Returns how far the WAL is synced; `None` while the replica is recovering or its topology is
-    /// unsynced.
+    /// Returns how far the WAL is synced, for a [`Witness`] to remember. Returns `None` while the
+    /// replica is recovering or its topology is unsynced.
     pub fn mark(&self) -> Option<WalMark> {
         if self.is_recovering() || !self.has_synced_epoch() {
             return None;
@@ -259,11 +269,11 @@ impl Replica {
         Ok(())
     }
 
-    /// Records the machine's `boot` id durably if this run acknowledges unsynced writes. A clean
-    /// stop erases it.
+    /// Detects a power loss since the last run, and prepares to detect the next one.
     ///
-    /// A different boot id in the WAL means that the machine went down with unsynced writes, so the
-    /// replica needs a restore.
+    /// A run that acknowledges unsynced writes logs the id of the machine's current `boot`, and a
+    /// clean stop erases it. So if the WAL has the id of another boot, the machine went down during
+    /// such a run. Acknowledged writes may then be lost, and the replica needs a restore.
     pub(crate) fn begin_boot(&self, boot: u128, acks_unsynced: bool) -> Result<(), StorageError> {
         let logged = self.store.boot();
         // This comes first: once the old boot id is replaced, nothing else shows that writes may be
@@ -306,8 +316,8 @@ impl Replica {
     }
 
     /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
-    /// has not handed over. These may be the only copies, so the replica drops nothing unless told
-    /// to.
+    /// has not handed over. These may be the only copies, so the replica keeps them until the
+    /// leader tells it to discard them.
     pub fn has_foreign_data(&self) -> bool {
         self.has_foreign_data.load(Ordering::Acquire)
     }
@@ -316,8 +326,8 @@ impl Replica {
     /// old data may lie in a range that the node gains. O(keys).
     fn look_for_foreign_data(&self) {
         let topology = self.topology.load();
-        // A floor counts too: if the node gains the range again, that floor would refuse the
-        // owners' entries.
+        // `holds_any` also finds a range that has a floor but no entries. If the node gained that
+        // range again, the leftover floor would refuse the owners' entries.
         let has_foreign_data = topology.stage().is_some()
             || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
         self.has_foreign_data.store(has_foreign_data, Ordering::Release);
@@ -341,11 +351,11 @@ impl Replica {
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match self.apply(now, request) {
             Ok(staged) if self.has_synced_epoch() => Ok(staged),
-            // A crash could still undo the new epoch, and the replica would accept stale senders
-            // again.
+            // The epoch is not on disk yet, so the reply waits for an fsync. Otherwise a crash
+            // could undo the epoch, and the replica would accept stale senders again.
             Ok(Staged { reply, .. }) => Ok(Staged::synced(reply)),
-            // The checks report every epoch mismatch as `Behind`, even if the sender is the stale
-            // one.
+            // `apply` reports every epoch mismatch as "the replica is `Behind`". If in fact the
+            // sender is behind, it gets the newer topology.
             Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
                 Err(Refusal::Stale { topology: self.topology() })
             }
@@ -373,6 +383,7 @@ impl Replica {
         Some(committed.map_err(Refusal::from))
     }
 
+    /// Fsyncs the WAL, and resets [`Replica::unsynced_epoch`] if the fsync has covered that epoch.
     fn sync_wal(&self) -> Result<(), StorageError> {
         // Read this first, because the fsync may miss an epoch record that is staged later.
         let unsynced_epoch = self.unsynced_epoch.load(Ordering::Acquire);
@@ -390,7 +401,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Passes a request to the store.
+    /// Carries out a request on the store. The requests that move ranges are in [`transfer`].
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {
             Request::Put { epoch, key, entry, origin } => self.put(*epoch, key, entry, *origin),
@@ -410,8 +421,8 @@ impl Replica {
                     floor,
                     ballot: self.store.key_ballot(key),
                 };
-                // Always fsync a ballot. After a power loss the replica accepts puts before it is
-                // restored, and must not vote for one below a forgotten ballot.
+                // Fsync the ballot under every policy. A replica takes puts while it recovers from
+                // a power loss. Had it forgotten the ballot, it would vote for a put below it.
                 Ok(Staged::synced(reply))
             }
             Request::Version { epoch, key } => {
@@ -447,13 +458,14 @@ impl Replica {
         origin: Origin,
     ) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
-        // The lost records may include a newer topology, in which this write belongs on other
-        // replicas.
+
+        // A rolled-back replica takes no puts. Its lost records may include a newer topology, in
+        // which this write belongs on other replicas.
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
-        // A failed WAL could not have recorded such a loss, yet would still acknowledge versions
-        // that it holds.
+        // If the WAL has failed, it could not record a rollback, so the check above may miss one.
+        // The store would still acknowledge an entry that it has already, which takes no write.
         if self.is_recovering()
             && let Some(failure) = self.store.failure()
         {
@@ -470,6 +482,7 @@ impl Replica {
             }
             Origin::ReadRepair => self.store.absorb(epoch, key, entry)?,
         };
+        // The WAL position that the reply must wait for, and the version that hides the entry.
         let (position, newer) = match result {
             PutResult::Applied { position, .. } => (Some(position), None),
             PutResult::Superseded { held, staged } if held > entry.version => (staged, Some(held)),
@@ -477,9 +490,12 @@ impl Replica {
         };
 
         let mut ballot = self.store.key_ballot(key);
-        // A competing update may have won without a trace, if a plain put replaced its entry and
-        // its ballot was purged.
-        if entry.lineage.is_some()
+        // An update counts the reply as a vote unless `ballot` is above its version. But a rival
+        // update may have won and left no ballot: a plain put has since replaced the rival's entry,
+        // and a floor has purged its ballot. So if the update is at or below the floor or the
+        // promise, report that limit as the ballot.
+        let is_update = entry.lineage.is_some();
+        if is_update
             && newer.is_some()
             && let Err(StoreRefusal::BelowFloor(promised)) =
                 self.store.check_promise(epoch, key, entry.version)
@@ -489,8 +505,9 @@ impl Replica {
         Ok(Staged::after(position, Reply::Stored { token: key.token(), newer, ballot }))
     }
 
-    /// Returns a tombstone if `entry` is a cleared value that an update has rewritten with a
-    /// version above the clear.
+    /// Returns a tombstone to store in place of `entry`, if its value was written before the last
+    /// clear. An update may have rewritten that value at a version above the clear, which would
+    /// otherwise bring it back.
     #[inline]
     fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
         // Only an update's entry has a lineage, so a plain put need not load the topology.
@@ -507,13 +524,14 @@ impl Replica {
 
         let previous = self.topology.load();
         let had_foreign_data = self.has_foreign_data();
-        // Foreign data may be the only copy, so a replica that has some discards nothing.
+        // After an aborted change, the replica discards the ranges that it would have gained. But
+        // if it has foreign data, which may be the only copy, it discards nothing.
         let discard = if had_foreign_data {
             Vec::new()
         } else {
             dropped_ranges(self.id, &previous, topology)
         };
-        let may_have_foreign_data = had_foreign_data || has_missed(&previous, topology);
+        let may_have_foreign_data = had_foreign_data || may_leave_foreign_data(&previous, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
         // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is

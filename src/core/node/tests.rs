@@ -398,7 +398,7 @@ fn expired_and_deleted_keys_are_purged() {
     }
 
     let held =
-        |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
+        |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().entries).max();
     net.advance(Duration::SECOND);
     assert_eq!(held(&net), Some(4_001));
 

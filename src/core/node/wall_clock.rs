@@ -4,16 +4,20 @@
 //! an hour. The node gives each affected value a monotonic deadline, at which it becomes a
 //! tombstone with the same version.
 //!
-//! A deadline must never be early, because expiry destroys the value. A value's age is known only
-//! if all nodes [share a clock](super::Node::share_clock) that did not jump between the write and
-//! the step. For any other value with a future version, the full TTL restarts when the node sees
-//! it.
+//! An entry does not store its TTL, only its expiry time and its version, whose timestamp is the
+//! time of the write. A deadline must never be early, because expiry destroys the value. So there
+//! are two cases:
+//!
+//! - **The value's age is known.** All nodes [share a clock](super::Node::share_clock), and it ran
+//!   steadily from the write until it jumped back. The value keeps the TTL that it had left.
+//! - **The age is unknown**, and the version is [from the future](crate::protocol::hlc). The full
+//!   TTL, from the version's timestamp to the expiry time, restarts when the node sees the value.
 //!
 //! # Caveats
 //! - When a TTL restarts, an expired value can become readable again, and its replicas expire it at
 //!   different times.
-//! - A write whose version was bumped past a future version gets no deadline, because its TTL
-//!   cannot be derived.
+//! - A write that had to exceed a version from the future gets no deadline. Its timestamp comes
+//!   from that version instead of a clock ([`is_above_future`]), so its TTL cannot be derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +26,7 @@ use super::{Durability, Now};
 use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_above_future, is_from_future};
 use crate::protocol::message::Request;
 use crate::storage::store::Store;
-use crate::types::{Entry, Key, Time, Version};
+use crate::types::{Duration, Entry, Key, Time, Version};
 
 /// Detects wall-clock jumps, and tracks the values that expire by the monotonic clock.
 #[derive(Debug)]
@@ -55,8 +59,8 @@ impl ClockWatch {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Detects a jump by comparing the wall clock with the monotonic clock. O(keys) after a
-    /// backward jump.
+    /// Detects a jump by comparing the wall clock with the monotonic clock. After a backward jump,
+    /// sets deadlines for the stored values that have a TTL, which takes O(keys).
     pub(super) fn check(
         &mut self,
         now: &Now,
@@ -64,31 +68,35 @@ impl ClockWatch {
         store: &Store,
         commits: &mut GroupCommit,
     ) {
-        let ClockWatch { last, steady_since, .. } = *self;
+        let last = self.last;
         self.last = *now;
 
-        // Without a jump, both clocks have advanced by the same amount.
+        // Without a jump, both clocks have advanced by the same amount, and the wall clock shows
+        // `expected`.
         let expected = last.wall + now.monotonic.since(last.monotonic);
-        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
+        let jump = Duration::from_micros(expected.0.abs_diff(now.wall.0));
+        if jump <= MAX_AHEAD {
             return;
         }
 
+        let steady_period = self.steady_since..=expected;
         self.steady_since = now.wall;
         // A forward jump needs no deadlines: values still expire, only sooner.
         if now.wall >= expected {
             return;
         }
 
-        // Other coordinators may have issued versions up to the expected time.
+        // Before the jump, other coordinators may have issued versions up to `expected`. Tell the
+        // hybrid clock that such versions from the future may exist.
         clock.observe_time(now.wall, expected);
 
-        // Give each value its remaining TTL if its age is known, and otherwise its full TTL.
         for (key, version, expires) in store.expiring() {
             let is_age_known = self.is_shared
-                && (steady_since..=expected).contains(&version.time)
+                && steady_period.contains(&version.time)
                 && !is_above_future(version);
             if is_age_known {
-                self.set_deadline(&key, version, now.monotonic + expires.since(expected));
+                let ttl_left = expires.since(expected);
+                self.set_deadline(&key, version, now.monotonic + ttl_left);
             } else {
                 self.restart_ttl(now, &key, version, expires);
             }
@@ -130,11 +138,14 @@ impl ClockWatch {
         {
             match store.expire_value(&key, version) {
                 Ok(Some(position)) => commits.add(Durability::Policy(position), None),
+                // The value has been replaced or dropped since it got its deadline.
+                Ok(None) => {}
+                // The WAL still works, so try again later.
                 Err(_) if store.failure().is_none() => {
                     self.set_deadline(&key, version, now.monotonic + DISK_RETRY_AFTER);
                 }
                 // Safe to ignore the error: a failed WAL refuses every later request.
-                Ok(None) | Err(_) => {}
+                Err(_) => {}
             }
         }
     }
@@ -152,10 +163,12 @@ impl ClockWatch {
         self.timers.insert((at, key.clone()));
     }
 
-    /// Restarts a value's TTL if its version lies in the future.
+    /// Gives a value its full TTL from `now`, if its version is from the future and the TTL can be
+    /// derived.
     fn restart_ttl(&mut self, now: &Now, key: &Key, version: Version, expires: Time) {
         if is_from_future(version, now.wall) && !is_above_future(version) {
-            // The version may have been ahead of the clock that the TTL was added to.
+            // The writer added the TTL to its wall clock, but its version may be up to `MAX_AHEAD`
+            // ahead of that clock. Adding the same margin keeps the deadline from being early.
             let ttl = (expires + MAX_AHEAD).since(version.time);
             self.set_deadline(key, version, now.monotonic + ttl);
         }

@@ -13,12 +13,15 @@
 //! distributes each committed topology in a [fence](super#terms). A node that missed it sees the
 //! newer epoch in gossip, and fetches the topology.
 //!
+//! A *change* is one run of a `RingChange`, such as a join, a removal or a repair. A *task* is a
+//! change that the leader starts on its own, without an operator ([`LeaderTask`]).
+//!
 //! The agent does no I/O. Time and randomness are arguments, effects go into an [`AgentOutbox`],
 //! and whatever depends on the disk waits for [`Agent::on_durable`].
 //!
 //! Caveat: only the topology defines membership; gossip merely says who is up. A node outside the
-//! topology has either not joined yet or been removed. Node ids only increase, so its id tells
-//! which.
+//! topology has either not joined yet or been removed. Node ids only increase, so a node whose id
+//! the topology has already handed out was removed.
 //!
 //! Tests: `agent/tests.rs` runs several agents against each other; `agent/tests/leader_tasks.rs`
 //! covers the leader's tasks.
@@ -46,8 +49,8 @@ use crate::types::{Duration, Limits, NodeId, Time};
 /// A message between agents. Each may be lost, late, repeated or reordered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AgentMessage {
-    /// Sent to a random peer every round, and in reply: the sender's view of who is up. If it is
-    /// lost, the next round repeats it.
+    /// The sender's view of who is up. It is sent to a random peer in every gossip round, and as
+    /// the reply. If it is lost, the next round repeats it.
     ///
     /// `bytes` is encoded, with a checksum. `leader` is the newest term and leader that the sender
     /// knows: this is how nodes without a vote learn them.
@@ -66,7 +69,8 @@ pub enum AgentMessage {
 /// [`Agent::on_durable`].
 #[derive(Clone, Debug)]
 pub(crate) enum DurableWrite {
-    /// The node's term, vote and accepted topology. `serial` numbers these writes.
+    /// The node's election state: its term, vote and accepted topology. This is not the Paxos
+    /// ballot of a key. `serial` numbers these writes.
     Ballot { serial: u64, ballot: HardState },
     /// The node's incarnation number in the gossip.
     Incarnation(u64),
@@ -170,10 +174,11 @@ pub struct Agent {
     unresponsive: BTreeSet<NodeId>,
     /// The newest term in which this node was ready to propose.
     ready_term: Option<u64>,
-    /// The tasks that ran recently, each with the incarnation of the node that it served.
+    /// The tasks that ran recently, and must not run again before `backoff_until`. Each has the
+    /// incarnation of the node that it served, because a restart of that node ends the backoff.
     backoffs: BTreeMap<LeaderTask, u64>,
-    /// The time at which all of them may run again. With a time for each, slow tasks that fail
-    /// could take turns forever, and the operator's commands would starve.
+    /// The end of all `backoffs`. If each task had its own, one task's backoff could end while
+    /// another runs. Slow tasks that fail would take turns forever, and starve the operator.
     backoff_until: Time,
     /// The time of the leader's next repair.
     repair_at: Time,
@@ -296,6 +301,7 @@ impl Agent {
         self.with_election(now, out, |election, effects| {
             election.learn_leader(term, leader, effects)
         });
+        // The sender claims to lead. If its term is over, it may need to be told.
         if leader == from {
             self.with_election(now, out, |election, effects| {
                 election.correct_leader(term, leader, effects)
@@ -315,7 +321,8 @@ impl Agent {
         match msg {
             AgentMessage::Gossip { bytes, .. } => {
                 self.with_membership(out, |membership, effects| {
-                    // After a restart only the topology knows of the removal.
+                    // If this node has restarted since the removal, its membership has forgotten
+                    // the removal. Repeat it, so that the reply announces it.
                     membership.remove(from, now, effects);
                     membership.on_gossip(now, from, &bytes, effects);
                 })
@@ -498,7 +505,8 @@ impl Agent {
             out.messages.push((to, AgentMessage::Gossip { bytes: bytes.into(), leader }));
         }
 
-        // A task may have failed only because this node was down, so retry without waiting.
+        // A task may have failed only because a peer was down. So when a peer restarts or returns,
+        // all tasks may run again at once.
         let is_back = |event: &MembershipEvent| matches!(event, MembershipEvent::Returned { .. });
         let has_new_incarnation = self.membership.incarnations_seen() != incarnations_before;
         if has_new_incarnation || effects.events.iter().any(is_back) {

@@ -1,5 +1,6 @@
 //! Leader election, and agreement on the topology: Raft (Ongaro and Ousterhout, 2014) with a
-//! register instead of a log.
+//! register instead of a log. The register holds a [`Topology`]: the members, rings and voters of
+//! the cluster. A topology's *epoch* takes the place of Raft's log index.
 //!
 //! ```text
 //!                                     majority of               majority
@@ -161,6 +162,7 @@ pub struct Election {
     deadline: Time,
     /// The newest term and its leader according to gossip.
     gossiped_leader: Option<(u64, NodeId)>,
+    /// Tracks the fsyncs of `state`, and holds back the messages that wait for them.
     sync: PendingSync,
 }
 
@@ -186,9 +188,9 @@ struct Leadership {
 }
 
 impl Election {
-    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_wal`].
-    /// `committed` is the newest topology that the node knows to be committed. `rng` returns 64
-    /// random bits per call.
+    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_wal`],
+    /// and is `None` if the node has [lost its vote](self#a-lost-vote). `committed` is the newest
+    /// topology that the node knows to be committed. `rng` returns 64 random bits per call.
     pub fn new(
         me: NodeId,
         state: Option<HardState>,
@@ -244,6 +246,7 @@ impl Election {
         let is_current = message.term() == term;
         match message {
             PreVoteRequest { prospective, newest, .. } => {
+                // The sender asks whether it would get this vote in the term `prospective`.
                 // A pre-vote binds nobody, so nothing is persisted before the answer.
                 let granted =
                     prospective > term && newest >= self.newest() && !self.hears_leader(now);
@@ -305,7 +308,8 @@ impl Election {
         }
     }
 
-    /// Reports that the hard state with number `serial` is synced, and with it all earlier ones.
+    /// Reports that the driver has synced the hard state that [`ElectionOutbox::persist`] numbered
+    /// `serial`, and with it all earlier ones.
     pub(crate) fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
         self.sync.on_durable(serial, self.newest(), out);
         // The node's own vote and acceptance count only now that a crash cannot undo them.
@@ -352,8 +356,9 @@ impl Election {
     /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`,
     /// this node among them. The node then campaigns as usual. Repeating the call changes nothing.
     ///
-    /// A ring change in progress is aborted if possible. Otherwise it continues, unless all voters
-    /// are outside its next ring, which happens only if no node of that ring has survived.
+    /// A ring change in progress is aborted if no read uses its next ring yet. It is also aborted
+    /// if that ring has none of the `voters`, which means that none of its nodes has survived.
+    /// Otherwise the change continues.
     pub(crate) fn appoint(
         &mut self,
         now: Time,
@@ -367,8 +372,8 @@ impl Election {
             return;
         }
 
-        // This node may fail too, and another appoint in its place. Scaling by node id keeps their
-        // terms apart.
+        // This node may fail too, and the operator then has another survivor make an appointment.
+        // Scaling the gap by the node id keeps the terms of the two appointments apart.
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
@@ -411,10 +416,11 @@ impl Election {
 
     /// Records a leader that is known from gossip.
     ///
-    /// A non-voter enters its term durably: if it later becomes a voter, it must not campaign in a
-    /// term that had a leader. For a voter only [`Election::leader`] and [`Election::term`] change.
-    /// It learns terms from the other voters, and forgets the gossip when its own election timer
-    /// fires.
+    /// A non-voter enters the leader's term durably: if it later becomes a voter, it must not
+    /// campaign in a term that had a leader.
+    ///
+    /// A voter learns terms from the other voters, so for it the gossip changes only the results of
+    /// [`Election::leader`] and [`Election::term`], until its election timer fires.
     pub(crate) fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         self.gossiped_leader = self.gossiped_leader.max(Some((term, leader)));
         if term > self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {

@@ -3,6 +3,9 @@
 //!
 //! The simulated cluster passes an envelope on as it is; `kvsim node` sends it as bytes. A reply
 //! whose request is no longer awaited is ignored.
+//!
+//! A *run* is one lifetime of a node's process. Request ids name their run, so that a restarted
+//! node does not mistake a reply to its earlier run for a reply to a new request.
 
 mod kind;
 
@@ -22,7 +25,7 @@ pub struct Envelope {
     pub run: RunId,
     /// How far the sender's WAL is synced; `None` until the sender has recovered and joined a ring.
     pub wal: Option<WalClaim>,
-    /// The latest [future timestamp](super::hlc::HybridClock::future) that the sender has seen.
+    /// The latest timestamp [from the future](super::hlc#wrong-clocks) that the sender has seen.
     pub future: Option<Time>,
     pub to: NodeId,
     /// A reply has the id of its request.
@@ -39,8 +42,9 @@ pub enum Body {
     Answer(Result<Reply, Refusal>),
     /// Gossip, elections and topologies.
     Agent(AgentMessage),
-    /// A [witness](super::witness)'s only reply to a message from `run`: your WAL has lost synced
-    /// records. If this reply is lost, the next message triggers it again.
+    /// Tells the receiver that its WAL lost synced records before its run `run` started. A
+    /// [witness](super::witness) sends this in place of any other reply, so if it is lost, the
+    /// receiver's next message triggers it again.
     RolledBack { run: RunId },
 }
 
@@ -87,17 +91,17 @@ impl Body {
 /// The correlation id of a request: it tells the sender which of its activities a reply is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum RequestId {
-    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever
-    /// the replies so far stop counting, as when a put takes a new version. `sent` is the
-    /// coordinator's monotonic time, from which it learns
-    /// [how busy the replica is](super::resends).
+    /// A request of a coordinator's `task`, which serves a client's `operation`. `attempt` starts
+    /// at 0, and rises whenever the replies so far stop counting, as when a put takes a new
+    /// version. `sent` is the coordinator's monotonic time. The reply brings it back, and its age
+    /// shows [how busy the replica is](super::resends).
     Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
     /// The sender's hint number `id`. `sent` is its monotonic time, by which it
     /// [paces](super::pacing) its hints.
     Hint { run: RunId, id: u64, sent: Time },
-    /// Request number `id` of the leader's ring change. `receiver` is the run that has replied to
-    /// this change before. Any other run refuses, because a restart may have lost the data received
-    /// so far.
+    /// Request number `id` of the leader's ring change. `receiver` is the run in which the
+    /// receiving node has replied to this change, if it has. If that node has restarted since, it
+    /// refuses the request, because it may have lost the data that it received so far.
     Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },
     /// A message between agents. It needs no run id, because terms and incarnations are durable.
     Agent,

@@ -13,13 +13,14 @@
 //! [outcome](HintOutcome), which is counted (HINT-1). Hints are limited in number, in bytes and in
 //! age. Per replica and key, only the newest entry is kept.
 //!
-//! To avoid prolonging an overload, hints are [paced](super::pacing), and a late reply to the
-//! original put [cancels the hint](Hints::answered_by).
+//! To avoid prolonging an overload, hints are [paced](super::pacing). And if a slow replica replies
+//! to the original put after all, that reply [cancels the hint](Hints::answered_by).
 //!
 //! # Driving it
 //! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member
 //! returns, after each reply, and at [`Hints::next_check`]. Pass each reply to
-//! [`Hints::on_answer`]. A hint is resent until [`Hints::end`].
+//! [`Hints::on_answer`], which adjusts the pace. A hint is resent until the caller passes its id
+//! to [`Hints::end`].
 //!
 //! # Caveats
 //! Unlike Dynamo, kvsim has no sloppy quorum. Hints live in memory and are lost when their node
@@ -110,7 +111,7 @@ pub(crate) struct Hint {
     pub key: Key,
     pub entry: Entry,
     expires: Time,
-    /// The put that the replica may still answer.
+    /// The original put. If the replica still acknowledges it, the hint is no longer needed.
     put: Option<PutAttempt>,
 }
 
@@ -131,7 +132,9 @@ pub struct Hints {
     pub window: usize,
     options: HintOptions,
     by_id: BTreeMap<u64, Hint>,
+    /// The id of the hint for each target and key.
     by_key: BTreeMap<(NodeId, Key), u64>,
+    /// The id of the hint for each target and original put.
     by_put: BTreeMap<(NodeId, PutAttempt), u64>,
     queues: BTreeMap<NodeId, HintQueue>,
     counts: HintCounts,
@@ -177,6 +180,7 @@ impl Hints {
         self.insert(Hint { target, key, entry, expires: now + self.options.ttl, put: Some(put) })
     }
 
+    /// Queues a hint under a new id. Returns its outcome if it is not kept.
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
         // A hint that ends at once counts as created too, so that the counts add up (HINT-1).
         self.counts.created += 1;
@@ -189,10 +193,10 @@ impl Hints {
         if let Some(old_hint) = old_hint
             && !hint.entry.supersedes(&old_hint.entry)
         {
-            return Some(self.count(HintOutcome::Superseded));
+            return Some(self.count_end(HintOutcome::Superseded));
         }
         if !self.has_room(&hint, old_hint) {
-            return Some(self.count(HintOutcome::NoRoom));
+            return Some(self.count_end(HintOutcome::NoRoom));
         }
         // Drop the old hint only after the limit check, or the replica could be left with neither.
         if let Some(old_id) = old_id {
@@ -305,7 +309,7 @@ impl Hints {
     /// Removes a hint and counts its outcome. Returns `None` if it has already ended.
     pub(crate) fn end(&mut self, id: u64, outcome: HintOutcome) -> Option<Hint> {
         let hint = self.by_id.remove(&id)?;
-        self.count(outcome);
+        self.count_end(outcome);
         self.by_key.remove(&(hint.target, hint.key.clone()));
         if let Some(put) = hint.put {
             self.by_put.remove(&(hint.target, put));
@@ -336,7 +340,8 @@ impl Hints {
         for id in misdirected_ids {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
             for &target in topology.replicas(hint.key.token()).as_slice() {
-                // A reply from before the ring change does not prove what the replica has now.
+                // A reply to the original put must not cancel the new hint. That put is from before
+                // the ring change, so the reply does not prove what the replica has now.
                 self.insert(Hint { target, put: None, ..hint.clone() });
             }
         }
@@ -368,8 +373,8 @@ impl Hints {
         self.by_id.is_empty()
     }
 
-    /// Returns each replica that has hints, with the running total of their bytes and a recount.
-    /// O(replicas x hints).
+    /// Returns `(replica, tracked bytes, recounted bytes)` for each replica that has hints, so that
+    /// a test can check that the two sizes agree. O(replicas x hints).
     pub fn recount(&self) -> impl Iterator<Item = (NodeId, usize, usize)> {
         let bytes_for = |target| {
             self.by_id.values().filter(|hint| hint.target == target).map(Hint::bytes).sum()
@@ -381,7 +386,8 @@ impl Hints {
         HintCounts { pending: self.by_id.len() as u64, ..self.counts.clone() }
     }
 
-    fn count(&mut self, outcome: HintOutcome) -> HintOutcome {
+    /// Counts one more hint as ended with `outcome`, and returns `outcome`.
+    fn count_end(&mut self, outcome: HintOutcome) -> HintOutcome {
         *self.counts.ended.entry(outcome).or_default() += 1;
         outcome
     }

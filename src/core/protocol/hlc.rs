@@ -36,11 +36,11 @@ const ABOVE_FUTURE: u32 = 1 << 31;
 #[derive(Clone, Debug)]
 pub(crate) struct HybridClock {
     coordinator: NodeId,
-    /// The counter of the first version in each microsecond.
+    /// The counter of the first version in each microsecond: the current block, and the salt.
     first_counter: u32,
     /// The highest counter that [`HybridClock::next`] has issued.
     highest_counter: u32,
-    /// The newest version that was issued or seen.
+    /// The newest version that was issued or seen, except those from the future.
     last: Version,
     /// True if [`HybridClock::next`] issued `last`, and false if it was only seen.
     has_issued_last: bool,
@@ -48,8 +48,9 @@ pub(crate) struct HybridClock {
     newest: Version,
     /// See [`HybridClock::future`].
     future: Option<Time>,
-    /// Counts the versions issued above those from the future.
-    above_future: u32,
+    /// The counter of the last version that was issued above one from the future, before
+    /// [`ABOVE_FUTURE`] is set in it.
+    above_future_counter: u32,
 }
 
 impl HybridClock {
@@ -63,7 +64,7 @@ impl HybridClock {
             has_issued_last: false,
             newest: Version::ZERO,
             future: None,
-            above_future: 0,
+            above_future_counter: 0,
         }
     }
 
@@ -73,7 +74,8 @@ impl HybridClock {
     /// may be behind them. So counters start at the random `salt`.
     pub fn restart(&mut self, salt: u16) {
         self.first_counter = u32::from(salt);
-        self.above_future = u32::from(salt) << 15;
+        // Here the salt takes the 16 bits just below `ABOVE_FUTURE`.
+        self.above_future_counter = u32::from(salt) << 15;
     }
 
     /// Issues a version above every version issued or seen, except those from the future.
@@ -89,6 +91,7 @@ impl HybridClock {
             // The higher coordinator id is enough to exceed `last`.
             self.first_at(last.time)
         } else if self.has_issued_last {
+            // This clock has just issued `last`, so the next counter is unused.
             self.with_counter(last.counter.checked_add(1))
         } else if last.coordinator == self.coordinator {
             // This node issued `last` before a restart or a clock step, and perhaps later versions
@@ -96,7 +99,7 @@ impl HybridClock {
             let end_of_block = last.counter | u32::from(u16::MAX);
             self.with_counter(end_of_block.checked_add(1 + self.first_counter))
         } else {
-            // In that microsecond, every version of this coordinator is below `last`.
+            // `last` has a higher coordinator id, so no counter can exceed it in its microsecond.
             self.next_microsecond()
         };
         self.has_issued_last = true;
@@ -114,13 +117,13 @@ impl HybridClock {
         }
 
         // `last` stays where it is, or the writes of all other keys would move into the future too.
-        self.above_future = self.above_future.wrapping_add(1);
+        self.above_future_counter = self.above_future_counter.wrapping_add(1);
         let time = version.time + Duration::from_micros(1);
         self.observe_time(now, time);
         let above = Version {
             time,
             coordinator: self.coordinator,
-            counter: self.above_future | ABOVE_FUTURE,
+            counter: self.above_future_counter | ABOVE_FUTURE,
         };
         self.newest = self.newest.max(above);
         above
@@ -137,7 +140,8 @@ impl HybridClock {
         }
     }
 
-    /// Records `time` if it is more than [`MAX_AHEAD`] ahead of `now`.
+    /// Updates [`HybridClock::future`]: forgets a timestamp that `now` has reached, and records
+    /// `time` if it is more than [`MAX_AHEAD`] ahead.
     pub(crate) fn observe_time(&mut self, now: Time, time: Time) {
         self.future.take_if(|future| *future <= now);
         if time.since(now) > MAX_AHEAD {
@@ -155,11 +159,12 @@ impl HybridClock {
         self.newest
     }
 
-    /// Returns the time after which a version must not hide a write.
+    /// Returns the latest timestamp that a concurrent write can have. A put that finds a later
+    /// version blames a wrong clock, and retries above that version.
     ///
-    /// This normally tolerates a skew of [`MAX_AHEAD`]. While a version from the future is known
-    /// there is no tolerance, or that version would hide writes during the last 500 ms before its
-    /// timestamp.
+    /// This normally tolerates a skew of [`MAX_AHEAD`]. While a version from the future is known,
+    /// there is no tolerance. Otherwise, in the last 500 ms before its timestamp, that version
+    /// would pass for a concurrent write and hide new puts.
     pub(crate) fn horizon(&self, now: Time) -> Time {
         match self.future {
             Some(future) if now < future => now,
@@ -167,7 +172,7 @@ impl HybridClock {
         }
     }
 
-    /// Resets the clock if physical time has jumped backwards.
+    /// Resets the clock if physical time has jumped so far back that `last` is from the future.
     fn reset_after_backward_jump(&mut self, now: Time) {
         if is_from_future(self.last, now) {
             self.observe_time(now, self.last.time);

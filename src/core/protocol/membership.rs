@@ -8,10 +8,12 @@
 //! +----------------------+----------------------+-------a higher incarnation-------+
 //! ```
 //!
-//! An *incarnation* is a counter that a node raises when it starts or refutes a suspicion. Removal
-//! is final in any state.
+//! *Phi* is a suspicion level that grows while a member is silent. An *incarnation* is a counter
+//! that a node raises when it starts or refutes a suspicion. Removal is final in any state.
 //!
 //! # Guarantees
+//! The codes are the names under which the simulator checks them.
+//!
 //! - All connected nodes see a crash within [`MembershipOptions::detection_bound`] (MEM-1).
 //! - A running, reachable node is not declared dead. A paused or isolated observer accuses nobody
 //!   (MEM-2).
@@ -21,16 +23,17 @@
 //! - A corrupt message is dropped entirely (MEM-5).
 //!
 //! # How it works
-//! Each round a node increments its heartbeat, and sends a digest of its view to one random member.
-//! Occasionally it also probes a silent member. The receiver replies with any newer records
-//! (`exchange.rs`). A higher incarnation wins; within one incarnation, the later heartbeat and the
-//! worse state win (`record.rs`).
+//! A node keeps a *record* of each member: its incarnation, heartbeat and state. Each *round*
+//! (100 ms by default) the node increments its own heartbeat, and sends its records, the *digest*,
+//! to one random member. Occasionally it also probes a silent member. The receiver replies with any
+//! newer records (`exchange.rs`). A higher incarnation wins; within one incarnation, the later
+//! heartbeat and the worse state win (`record.rs`).
 //!
-//! Each node runs a [failure detector](super::detector) on every member's heartbeats, direct or
-//! relayed. A convicted member is gossiped as a suspect, and refutes by persisting a higher
-//! incarnation. If it does not, any observer that has convicted it declares it dead: after one
-//! suspicion timeout if a second observer agrees, otherwise after two (`member.rs`; Dadgar et al.,
-//! "Lifeguard", 2018).
+//! Each node is an *observer*: it runs a [failure detector](super::detector) on every member's
+//! heartbeats, direct or relayed, and *convicts* a member whose phi reaches the threshold. That
+//! member is gossiped as a suspect, and refutes by persisting a higher incarnation. If it does not,
+//! any observer that has convicted it declares it dead: after one suspicion timeout if a second
+//! observer agrees, otherwise after two (`member.rs`; Dadgar et al., "Lifeguard", 2018).
 //!
 //! The observer may be the faulty one. If its timer fires late, it assumes that it was paused and
 //! discounts that time. While it hears from nobody, it acts on its verdicts but does not gossip
@@ -40,8 +43,8 @@
 //!
 //! # Caveats
 //! A node that starts without a contact discovers nobody. Messages are checksummed, but not
-//! authenticated. A departed node is eventually dropped from gossip; a member that was partitioned
-//! for longer is corrected when it mentions that node.
+//! authenticated. A departed node is eventually *forgotten*, which means left out of digests. A
+//! member that has missed the departure then learns of it from the reply to its own digest.
 
 mod exchange;
 mod member;
@@ -76,15 +79,16 @@ pub struct Membership {
     /// This node's record. Its incarnation is the durable one; while that is 0, the node sends
     /// nothing.
     own_record: MemberRecord,
-    /// The incarnation that the node wants, and the last one that it has asked the driver to
-    /// persist.
+    /// The incarnation that the node will gossip once it is durable.
     wanted_incarnation: u64,
+    /// The last incarnation that the node has asked the driver to persist.
     requested_incarnation: u64,
     /// All other members, ascending by id. A sorted message is merged in one pass, without search
     /// or allocation.
     members: Vec<RemoteMember>,
-    /// The gossip targets of the last round: the members that were heard recently, and the others.
+    /// The members that were up and recently heard in the last round. Digests go to these first.
     responsive: Vec<NodeId>,
+    /// The members that were silent, suspect or dead in the last round. Probes go to these.
     doubtful: Vec<NodeId>,
     /// The new suspects of this round. They are told, so that they can refute.
     new_suspects: Vec<NodeId>,
@@ -95,6 +99,7 @@ pub struct Membership {
     cursor: NodeId,
     /// The number of [urgent rounds](URGENT_ROUNDS) that are left.
     urgent_rounds: u8,
+    /// The number of corrupt or invalid messages received.
     dropped: u64,
     incarnations_seen: u64,
     /// Reused buffers for the updates of an incoming and of an outgoing message.
@@ -102,7 +107,8 @@ pub struct Membership {
     outgoing: Vec<MemberUpdate>,
 }
 
-/// The effects of a call, in order. The driver empties the outbox after each call.
+/// The effects of a call, in order. The *driver*, the caller that does the I/O, empties the outbox
+/// after each call.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct MembershipOutbox {
     /// The messages to send. Losing one does no harm, because gossip repeats itself.
@@ -224,7 +230,8 @@ impl Membership {
         self.request_incarnation(out);
         self.notice_pause(now);
 
-        // Jitter keeps nodes that started together from gossiping in lockstep.
+        // The next round is one interval away, give or take an eighth. The jitter keeps nodes that
+        // started together from gossiping in lockstep.
         let jitter = self.options.interval.as_micros() / 4;
         let shortest_wait = self.options.interval.as_micros() - jitter / 2;
         self.wake_at = now + Duration::from_micros(shortest_wait + rng() % jitter.max(1));
@@ -405,7 +412,9 @@ impl Membership {
     fn visible_members(&self, now: Time) -> impl Iterator<Item = &RemoteMember> {
         let members = self.members.iter().filter(|member| !member.record.removed);
         members.filter(move |member| {
-            member.record.incarnation == 0 || member.is_gossiped(now, &self.options)
+            // A member from `meet` is not gossiped until it is heard of, but users see it.
+            let is_unheard = member.record.incarnation == 0;
+            is_unheard || member.is_gossiped(now, &self.options)
         })
     }
 
@@ -417,8 +426,8 @@ impl Membership {
         }
     }
 
-    /// If the timer is more than a round late, the node was paused. That time does not count
-    /// against other members.
+    /// Assumes that this node was paused if its timer is more than a round late. It could not hear
+    /// heartbeats meanwhile, so the pause does not count as silence of the other members.
     fn notice_pause(&mut self, now: Time) {
         let late = now.since(self.wake_at);
         if late > self.options.interval {
@@ -446,8 +455,8 @@ impl Membership {
             }
             out.events.extend(event);
 
-            // A member that has left is no target. A dead one is, for probes, so that the sides of
-            // a healed partition meet again.
+            // Skip members that have left or were removed. A dead member is still probed, so that
+            // the sides of a healed partition meet again.
             if member.record.has_ended() {
                 continue;
             }

@@ -1,6 +1,12 @@
 //! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence,
 //! floor and promise.
 //!
+//! A *coordinator* serves a client's request, and sends `Put`, `Get`, `Version` and `Prepare`. The
+//! last begins an *update*: an atomic read-modify-write that runs Paxos on one key, with a version
+//! as its *ballot*. The *leader* sends the other requests, for a repair or a
+//! [ring change](super::ring_change). It reads a *page* of entries at a time from one replica, the
+//! *donor*, and passes the page on to a replica that lacks them.
+//!
 //! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not
 //! been applied, except that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have
 //! reached the disk.
@@ -41,7 +47,7 @@ pub enum Request {
     /// elsewhere; as many as fit into a page.
     Entries { epoch: Epoch, keys: Vec<Key> },
     /// From the leader to a replica that missed deletes: drop each key's value if it is at or below
-    /// the given floor. The floors come from a replica that has lost no synced records.
+    /// the floor beside the key. The list is the `deleted` of another replica's [`Reply::Missing`].
     Drop { epoch: Epoch, deleted: Vec<(Key, Version)> },
     /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first
     /// page of a range carries the donor's `floors` and promises; the receiver makes the same
@@ -51,16 +57,18 @@ pub enum Request {
     /// you lack or have in an older version.
     Confirm { epoch: Epoch, versions: Vec<(Key, Version)> },
     /// From the leader to a replica that has absorbed pages: make them durable, and take the
-    /// donors' `floors` for the ranges that are now complete. Raised earlier, these floors would
-    /// have refused the donors' values.
+    /// donors' `floors` for the ranges that are now complete. The floors come last, because a
+    /// replica would refuse the donors' older values once it had them.
     Sync { epoch: Epoch, floors: Vec<RangeFloor> },
     /// From the leader to every owner, to compare them cheaply: return a digest for each group of
     /// ranges. The groups do not overlap.
     Digest { epoch: Epoch, groups: Vec<Arc<[TokenRange]>> },
     /// From the leader to every owner, before it compares them to raise a floor: refuse puts and
     /// hints at or below `version` from now on, unless they change nothing. If no floor follows, no
-    /// harm is done: all clocks soon pass `version`. The leader repeats it in place of `Sync`,
-    /// because a replica that has lost data refuses it.
+    /// harm is done: all clocks soon pass `version`.
+    ///
+    /// After the streams, the leader sends the promise again in place of `Sync`. A replica that has
+    /// lost data in the meantime refuses the promise, so the leader learns of the loss.
     Promise { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
     /// From the leader to every owner, once all have promised, converged and fsynced: raise the
     /// floor to `version`. At or below it a missing key counts as deleted, so tombstones can be
@@ -78,7 +86,7 @@ pub enum Request {
     Expire { epoch: Epoch, by: Time },
     /// From the leader to a donor that is recovering, and so sends no pages of values: return the
     /// floors and promises of `ranges`. A donor that has lost synced records returns its floors as
-    /// mere promises.
+    /// mere promises, because a key that it lacks may be lost and not deleted.
     Floors { epoch: Epoch, ranges: Arc<[TokenRange]> },
     /// From the coordinator of an update: raise the ballot of `key` to `ballot` durably, and return
     /// your entry.
@@ -120,8 +128,9 @@ pub enum Origin {
     Hint,
     /// A read repair, which copies the entry from another replica.
     ReadRepair,
-    /// A client's write that a new owner may have taken before it knew the floor of the range. A
-    /// replica refuses it at or below its promise, even if it has the entry.
+    /// A client's write that is sent again in a new epoch, because no old owner has acknowledged
+    /// it. A new owner may have taken the write before it knew the floor of the range. So a replica
+    /// refuses this write at or below its floor or promise, even if it has the entry.
     Unconfirmed,
     /// The second round of an update. The entry's version is the ballot that a majority has
     /// prepared.
@@ -149,7 +158,7 @@ pub enum Reply {
     Fenced { epoch: Epoch, condition: DataHealth, newest: Version },
     /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more`
     /// follow. A first page carries the `floors` of its ranges: no replica may get a range without
-    /// its floor. To `Floors`: only those.
+    /// its floor. To `Floors`: the `floors`, without entries.
     Page { entries: Vec<(Key, Entry)>, more: bool, floors: Vec<RangeFloor> },
     /// To `Page` without values: versions in (token, key) order, and whether `more` follow.
     Versions { versions: Vec<(Key, Version)>, more: bool },

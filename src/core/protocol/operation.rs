@@ -1,6 +1,10 @@
 //! The coordinator's side of one put, get or update. [`Operation`] is a state machine without I/O:
-//! a driver polls it for the next [`Step`], and feeds it replies and time. A *plan* names the
-//! replicas to ask and the quorum to reach.
+//! its *driver*, a node or the embedded store, polls it for the next [`Step`], and feeds it replies
+//! and time.
+//!
+//! A *plan* names the replicas to ask and the quorum to reach. While a key is moving, its plan has
+//! two replica *sets*, the old owners and the new. An *update* is an atomic read-modify-write that
+//! runs Paxos. While its ballot is pending, it can *outvote* a put or a get of the same key.
 //!
 //! ```text
 //! running --Step::Answer--> answered (handles late replies, hints and repairs) --> Step::Drained
@@ -9,12 +13,13 @@
 //!
 //! # Guarantees
 //! Unless it is outvoted, an operation answers its client exactly once, no later than its deadline.
+//! Codes such as KV-2 name the invariants of `kvsim guide testing`.
 //!
 //! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has
 //!   acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
-//! - A put is not `Stored` if a replica has reported a version from the future that hides it
-//!   (KV-10): see `put.rs`.
+//! - A put is not `Stored` if a replica has reported a version that a wrong clock issued, and that
+//!   reads would return instead of the put (KV-10): see `put.rs`.
 //! - A get finds the newest version that was acknowledged before it began, or a newer one, if read
 //!   and write quorums overlap (KV-3). If its level is a majority, that version is on a write
 //!   quorum before the answer (KV-5). This is **read repair**: see `get.rs`.
@@ -41,9 +46,10 @@
 //! not applied a put only if a single copy was sent. A temporary refusal, as from a replica that is
 //! behind, proves nothing and leaves the put indeterminate.
 //!
-//! The network can still defeat this rule by duplicating a put, and delivering the second copy
-//! after the replica has raised its epoch or purged a tombstone. If the first reply is lost and all
-//! other replicas refuse too, the put fails or takes a new version although it was applied.
+//! The network can still defeat this rule by duplicating a put. The replica applies the first copy,
+//! and its reply is lost. It then raises its epoch or purges a tombstone, and refuses the second
+//! copy. If all other replicas refuse too, the put fails or takes a new version although it was
+//! applied.
 
 mod get;
 mod progress;
@@ -100,9 +106,9 @@ impl Operation {
         }
     }
 
-    /// Makes a majority put or get discount replies that carry a higher ballot, and end with
-    /// [`Step::Outvoted`] if that costs it the quorum. Required whenever updates can run
-    /// concurrently: see `update.rs`.
+    /// Makes a put or a get that needs a majority stop counting replies whose ballot is above its
+    /// version. If the other replies are no quorum, it ends with [`Step::Outvoted`]. Required
+    /// whenever updates can run concurrently: see `update.rs`.
     pub(crate) fn heed_ballots(&mut self) {
         match self {
             Operation::Put(put) => put.write.heeds_ballots = true,
@@ -232,7 +238,7 @@ pub struct MissingReplicas {
     pub needed: u8,
     /// The replicas that answered.
     pub acks: NodeList,
-    /// The replicas that did not, in the plan's order.
+    /// The replicas that did not count towards the quorum, in the plan's order.
     pub missing: Vec<(NodeId, FailureReason)>,
 }
 

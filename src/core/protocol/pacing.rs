@@ -1,9 +1,11 @@
-//! Throttles hints and streams, so that they yield to client requests but still finish.
+//! Throttles background work, so that it yields to client requests but still finishes. That work is
+//! the delivery of [hints](super::hints), and the *streams* that copy ranges page by page in a
+//! [ring change](super::ring_change) or a repair.
 //!
-//! A replica serves requests in arrival order. A fixed window does not protect its clients: a
-//! sender with W requests in flight takes all spare capacity, and delays every request by W /
-//! (spare capacity). Near saturation that exceeds the client timeout. If each late write then
-//! leaves a hint, the overload sustains itself.
+//! A replica serves requests in arrival order. A fixed limit on the requests in flight (a *window*)
+//! does not protect its clients: a sender with a window of W takes all spare capacity, and delays
+//! every request by W / (spare capacity). Near saturation that delay exceeds the client timeout. If
+//! each late write then leaves a hint, the overload sustains itself.
 //!
 //! So a sender treats a slow reply as a sign of queueing, like LEDBAT (RFC 6817). It then sends one
 //! request at a time, and pauses after each reply for a multiple of its latency. The pause is
@@ -58,8 +60,8 @@ impl HintPace {
         let has_queued = latency - self.min_latency > threshold;
         self.window = if has_queued { 1 } else { max_window.min(self.window + 1) };
 
-        // The pause ignores `min_latency`, which includes queueing time if the hints began during
-        // an overload.
+        // If the hints began during an overload, `min_latency` includes queueing time, and
+        // `has_queued` misses the queue. So the pause depends on the absolute latency.
         self.resume_at = if latency > QUICK_ANSWER { now + pause_after(latency) } else { now };
     }
 
@@ -71,9 +73,9 @@ impl HintPace {
 
 /// The pace of the streams of one ring change or repair.
 ///
-/// A large page is slow on an idle node too, so here the sign of a queue is a slow reply to a
-/// client's request. Without clients, streams run at full speed. The leader sees only the requests
-/// that it coordinates itself.
+/// A large page is slow on an idle node too, so a node counts as *busy* only after a slow reply to
+/// a client's request. Without clients, streams run at full speed. The leader, which runs the
+/// streams, sees only the client requests that it coordinates itself.
 #[derive(Debug, Default)]
 pub(crate) struct StreamPace {
     nodes: BTreeMap<NodeId, NodePace>,
@@ -110,7 +112,8 @@ impl StreamPace {
     pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, latency: Duration) {
         let pace = self.measure(node, latency);
         // The threshold scales with latency, because a slow network has more jitter.
-        if latency - pace.min_latency > MAX_CLIENT_DELAY.max(pace.min_latency) {
+        let threshold = MAX_CLIENT_DELAY.max(pace.min_latency);
+        if latency - pace.min_latency > threshold {
             pace.busy_until = now + BUSY_FOR;
         }
     }

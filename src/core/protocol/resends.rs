@@ -1,37 +1,40 @@
-//! The retry budget, which limits a coordinator's *extra requests*: resends, hedged reads, and
-//! the speculative write-backs that follow from a hedge.
+//! The retry budget, which limits a coordinator's *extra requests*: resends, hedges (reads of one
+//! more replica, because another is slow), and the speculative write-backs that a hedge may cause.
 //!
 //! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas
 //! are busy it only adds load, and late replies cause still more extra requests (Bronson et al.,
 //! "Metastable Failures in Distributed Systems", 2021). A fixed share of extra requests would
 //! prevent that, but it would also fail most reads of a replica that has just died. So the budget
-//! applies only to replicas that may be busy. An extra request is free in these cases:
+//! applies only to replicas that may be busy.
 //!
-//! - The replica has answered within [`RECENT`], and the operation has waited [`IDLE_FACTOR`] times
-//!   as long as that reply was delayed.
-//! - The replica has answered that recently, the operation is in the second half of its time, it
-//!   has waited as long as that reply took, and as much time is left.
-//! - The replica has not answered that recently, and it was sent nothing for [`RETRY_EVERY`]: the
-//!   request is a probe.
+//! # Terms
+//! - A replica is *responsive* if it has replied within [`RECENT`], and otherwise *silent*.
+//! - Its *latency* is that of its last reply. Its *delay* is the latency minus the lowest latency
+//!   ever seen. As in TCP Vegas, this estimates the time in its queue, apart from the network.
+//! - An operation's *wait* for a replica starts with its last regular request, and again with each
+//!   extra request to that replica.
 //!
-//! A reply's *delay* is its latency minus the replica's minimum latency, as in TCP Vegas, so a slow
-//! network is not mistaken for a queue. A later slowdown does look like a queue, but the second
-//! case still lets operations succeed.
+//! # Rules
+//! [`ResendBudget::admit`] applies the first rule that matches an extra request:
 //!
-//! A coordinator that starts during an overload makes the opposite error, and mistakes the queue
-//! for a slow network. So a responsive replica gets no extra request until the operation has waited
-//! for its minimum latency. The only exception is a hedge for a replica that has not replied within
-//! [`RECENT`].
+//! 1. **Withheld** if the replica is responsive, and the wait is below its lowest latency. A
+//!    coordinator that starts during an overload sees only slow replies, so it measures no delay,
+//!    and rule 2 would admit everything. A hedge that stands in for a silent replica is exempt.
+//! 2. **Free** if the replica is idle: it is responsive, and the wait is at least [`IDLE_FACTOR`]
+//!    times its delay.
+//! 3. **Free** as the operation's last chance: half of its timeout has passed, the replica is
+//!    responsive, the wait has reached its latency, and there is time for another such reply. A
+//!    network that becomes slower looks like a queue, and this rule still lets operations succeed.
+//! 4. **Free** as a probe: the replica is silent, and was sent nothing for [`RETRY_EVERY`].
+//! 5. **Paid** with a token from the replica's bucket, if there is one. Each regular request earns
+//!    a fraction of a token, as in Finagle's retry budget. If the spare capacity is below that
+//!    fraction, paid requests alone would sustain an overload. So for a responsive replica, the
+//!    wait must also be at least [`TOKEN_FACTOR`] times its delay. The replica with the longest
+//!    queue then gets almost no extra requests, and its queue drains.
+//! 6. **Withheld** otherwise.
 //!
-//! Any other extra request costs a token from the replica's bucket. Each first request earns a
-//! fraction of a token, as in Finagle's retry budget. Without a token the request is dropped, which
-//! the operation treats as a lost message, so no guarantee depends on the budget. Its next timer
-//! tries again, and a hedge is [tried sooner](SentRequests::next_try).
-//!
-//! Tokens alone would sustain an overload if the spare capacity is below that fraction. So a token
-//! is spent on a responsive replica only after the operation has waited [`TOKEN_FACTOR`] times the
-//! last delay. The replica with the longest queue then gets almost no extra requests, and its queue
-//! drains.
+//! The operation treats a withheld request as a lost message, so no guarantee depends on the
+//! budget. Its next timer tries again, and a hedge is [tried sooner](SentRequests::next_try).
 //!
 //! Each request carries its send time and the reply echoes it, like a TCP timestamp (RFC 7323).
 //! Otherwise a late reply to the first copy would look like a quick reply to the last.
@@ -54,11 +57,18 @@ pub(crate) struct ResendBudget {
 #[derive(Debug)]
 struct ReplicaLoad {
     tokens: f64,
+    /// When any operation last sent the replica a request.
     last_sent: Time,
-    /// The send time and the reply time of the newest answered request.
-    last_reply: Option<(Time, Time)>,
+    /// The newest request that the replica has answered.
+    last_reply: Option<RoundTrip>,
     /// The lowest latency seen.
     min_latency: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RoundTrip {
+    sent_at: Time,
+    replied_at: Time,
 }
 
 /// The requests that one operation has sent.
@@ -66,8 +76,8 @@ struct ReplicaLoad {
 pub(crate) struct SentRequests {
     /// The replicas contacted in this attempt.
     contacted: NodeList,
-    /// The send time of the last request that was not a resend or a hedge.
-    asked_at: Time,
+    /// The send time of the last regular request, to any replica.
+    last_regular_at: Time,
     /// The last extra request to each replica since then.
     extra: Vec<(NodeId, Time)>,
     started: Time,
@@ -81,39 +91,42 @@ impl ResendBudget {
     pub(crate) fn admit(
         &mut self,
         now: Time,
-        sent: &mut SentRequests,
+        operation: &mut SentRequests,
         to: NodeId,
         request: &Request,
         is_extra: bool,
     ) -> bool {
-        let was_contacted = sent.contacted.contains(to);
-        let replaces_silent = is_extra && !was_contacted && self.has_silent(now, sent.contacted);
+        let was_contacted = operation.contacted.contains(to);
+        // True if the operation turns to a new replica, and one that it has asked is silent.
+        let replaces_silent =
+            is_extra && !was_contacted && self.has_silent(now, operation.contacted);
         let replica = self.replicas.entry(to).or_insert(ReplicaLoad::UNKNOWN);
 
-        // The first copy of a client's write is never an extra request, even to a replica that was
-        // initially believed dead.
+        // The first copy of a client's write is always sent. It may be marked as extra, because the
+        // replica was initially believed dead.
         let is_first_client_write = !was_contacted
             && matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
         if is_extra && !is_first_client_write {
-            let waited = now.since(sent.last_to(to));
-            if replica.is_early(now, waited) && !replaces_silent {
+            let waited = now.since(operation.wait_start(to));
+            if replica.is_too_early(now, waited) && !replaces_silent {
                 return false;
             }
-            if !replica.is_free(now, waited, sent) && !replica.try_spend_token(now, waited) {
+            if !replica.is_free(now, waited, operation) && !replica.try_spend_token(now, waited) {
                 return false;
             }
-            sent.extra.retain(|(node, _)| *node != to);
-            sent.extra.push((to, now));
+            // The wait for this replica starts again.
+            operation.extra.retain(|(node, _)| *node != to);
+            operation.extra.push((to, now));
         } else {
-            // A first request earns a fraction of a token.
             replica.tokens = MAX_TOKENS.min(replica.tokens + TOKENS_PER_REQUEST);
             if !is_extra {
-                sent.asked_at = now;
-                sent.extra.clear();
+                // The waits for all replicas start again.
+                operation.last_regular_at = now;
+                operation.extra.clear();
             }
         }
 
-        sent.contacted.push(to);
+        operation.contacted.push(to);
         replica.last_sent = now;
         true
     }
@@ -128,13 +141,13 @@ impl ResendBudget {
 
     /// Records the latency of a reply. Its operation may already have ended.
     #[inline]
-    pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+    pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent_at: Time) {
         // A reordered reply says nothing about the replica's current queue.
         if let Some(replica) = self.replicas.get_mut(&from)
-            && replica.last_reply.is_none_or(|(newest, _)| newest < sent)
+            && replica.last_reply.is_none_or(|last| last.sent_at < sent_at)
         {
-            replica.last_reply = Some((sent, now));
-            replica.min_latency = replica.min_latency.min(now.since(sent));
+            replica.last_reply = Some(RoundTrip { sent_at, replied_at: now });
+            replica.min_latency = replica.min_latency.min(now.since(sent_at));
         }
     }
 }
@@ -148,29 +161,29 @@ impl ReplicaLoad {
         min_latency: Duration::MAX,
     };
 
-    /// Returns true if an extra request needs no token. `waited` is the time since the operation's
-    /// last request.
+    /// Returns true if an extra request needs no token (rules 2 to 4).
     fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
         let Some(latency) = self.recent_latency(now) else {
+            // The replica is silent, so only a probe is free.
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
         let is_idle = waited / IDLE_FACTOR >= latency - self.min_latency;
 
-        // Under overload this is rare: an operation waits so long only if the replies take longer
-        // than the time left.
+        // Under overload a last chance is rare: an operation waits so long only if the replies take
+        // longer than the time left.
         let time_left = operation.deadline.since(now);
-        let is_last_chance =
-            time_left <= now.since(operation.started) && latency <= waited && latency < time_left;
+        let is_in_second_half = time_left <= now.since(operation.started);
+        let is_last_chance = is_in_second_half && latency <= waited && latency < time_left;
         is_idle || is_last_chance
     }
 
-    /// Returns true if the replica is responsive, and `waited` is still below its minimum latency.
-    fn is_early(&self, now: Time, waited: Duration) -> bool {
+    /// Returns true if the replica is responsive, but has never replied this fast (rule 1).
+    fn is_too_early(&self, now: Time, waited: Duration) -> bool {
         waited < self.min_latency && self.recent_latency(now).is_some()
     }
 
-    /// Spends a token on an extra request. Returns false if there is none, or if the request would
-    /// wait in the queue for much of the time that the operation has `waited`.
+    /// Spends a token on an extra request (rule 5). Returns false if there is none, or if the
+    /// operation has not `waited` long enough for the replica's delay.
     fn try_spend_token(&mut self, now: Time, waited: Duration) -> bool {
         if self.tokens < 1.0 {
             return false;
@@ -184,9 +197,9 @@ impl ReplicaLoad {
         true
     }
 
-    /// Returns the latency of the newest reply, if it arrived within [`RECENT`].
+    /// Returns the latency of the newest reply, or `None` if the replica is silent.
     fn recent_latency(&self, now: Time) -> Option<Duration> {
-        let (sent_at, replied_at) = self.last_reply?;
+        let RoundTrip { sent_at, replied_at } = self.last_reply?;
         if now.since(replied_at) < RECENT { Some(replied_at.since(sent_at)) } else { None }
     }
 }
@@ -196,7 +209,7 @@ impl SentRequests {
     pub fn new(now: Time, deadline: Time) -> SentRequests {
         SentRequests {
             contacted: NodeList::NONE,
-            asked_at: now,
+            last_regular_at: now,
             extra: Vec::new(),
             started: now,
             deadline,
@@ -211,19 +224,19 @@ impl SentRequests {
     /// Returns when to retry a withheld hedge. The interval grows with the wait, so an operation
     /// needs few timers.
     pub(crate) fn next_try(&self, now: Time) -> Time {
-        now + (now.since(self.asked_at) / NEXT_TRY_DIVISOR).max(Duration::MILLISECOND)
+        now + (now.since(self.last_regular_at) / NEXT_TRY_DIVISOR).max(Duration::MILLISECOND)
     }
 
-    /// Returns when the operation began to wait for `replica`.
-    fn last_to(&self, replica: NodeId) -> Time {
+    /// Returns the time of the last extra request to `replica`, or else of the last regular one.
+    fn wait_start(&self, replica: NodeId) -> Time {
         match self.extra.iter().find(|(node, _)| *node == replica) {
             Some((_, sent_at)) => *sent_at,
-            None => self.asked_at,
+            None => self.last_regular_at,
         }
     }
 }
 
-/// A busy replica gets one extra request for every ten first requests.
+/// A busy replica gets one extra request for every ten regular requests.
 const TOKENS_PER_REQUEST: f64 = 0.1;
 /// Enough for the retries of a few operations, and too few to keep a replica busy.
 const MAX_TOKENS: f64 = 10.0;

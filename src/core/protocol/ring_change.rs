@@ -3,18 +3,25 @@
 //!
 //! A [`RingChange`] runs one of three machines:
 //!
-//! - `rebalance`: add or remove nodes; clear the data; replace voters. Steps: publish and fence
-//!   each stage, copy, hand over, discard.
-//! - `rejoin`: a node that was away, or lost data. Steps: fence, raise the epoch for a restore,
-//!   stream, sync, finish.
-//! - `repair`: anti-entropy, tombstone collection. Steps: fence, compare digests, stream, sync,
-//!   raise floors.
+//! - `rebalance` adds or removes nodes, clears the data, or replaces voters.
+//! - `rejoin` brings a node up to date that was away, or has lost data.
+//! - `repair` runs anti-entropy, and raises [floors](super#terms) so that tombstones can be purged.
 //!
-//! Each machine opens with a diagram of its phases, and decides only which phase comes next and how
-//! to handle a silent node. `run` holds the shared parts: the requests in flight, the
-//! [fence](super#terms), and the streams that copy data page by page (`stream`, `stream_queue`).
-//! Streams merge by version, so they race harmlessly with writes and can be restarted at any time.
-//! If a node restarts, the stage is repeated from its fence.
+//! The *driver* is the code that runs the change on the leader. It calls [`RingChange::poll`] and
+//! carries out each [`ChangeStep`] until the change is done. It passes replies to
+//! [`RingChange::on_reply`], and calls [`RingChange::on_time`] so that requests are resent.
+//!
+//! # Terms
+//! - **Phase**: one step of a machine, such as fence, stream or sync. The module of each machine
+//!   opens with a diagram. A machine decides only which phase comes next and how to handle a silent
+//!   node; the module `run` sends the requests.
+//! - **[Stage]**: one of the four topologies through which a join or a removal passes. Each stage
+//!   has its own phases.
+//! - **[Fence](super#terms)**: the phase in which nodes adopt the change's topology. If a node
+//!   restarts, the work is repeated from the last fence.
+//! - **Stream**: a copy of ranges from a *donor* to a *receiver*, page by page. Streams merge by
+//!   version, so they race harmlessly with writes and can be restarted at any time.
+//! - **Silent**: a node that has let a request time out, or has refused it.
 //!
 //! Caveats: the driver must run one change at a time. Requests are resent indefinitely, but a
 //! silent node delays a phase only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
@@ -53,27 +60,27 @@ pub enum Change {
     Remove(NodeId),
     /// Permanently failed nodes leave the ring together. The survivors re-replicate the data.
     ForceRemove(BTreeSet<NodeId>),
-    /// All replicas drop every entry at or below this version (`clear --data`), or a newer one that
-    /// a node knows.
+    /// All replicas drop every entry at or below this version (`clear --data`). If a node reports a
+    /// newer version at the fence, that version is used instead.
     Clear(Version),
     /// A node whose ranges moved while it was down hands its remaining data to the new owners, then
     /// discards it.
     HandOff(NodeId),
     /// A node that lost data merges its ranges from the other replicas, and then answers reads
-    /// again. No operation may be in progress; otherwise see [`RingChange::restore_online`].
+    /// again. No client request may be in progress; otherwise see [`RingChange::restore_online`].
     ///
     /// If too few replicas are healthy, the node merges from all of them. Writes that no replica
     /// has kept are lost ([`TransferStats::possible_loss`]).
     Restore(NodeId),
-    /// Synchronizes the reachable replicas. If all members are healthy, ranges with tombstones get
-    /// a higher floor.
+    /// Synchronizes the reachable replicas. If all members are healthy, it also raises the floors
+    /// of the ranges with tombstones, so that those tombstones can be purged.
     Repair,
 }
 
 /// The driver's next action.
 #[derive(Debug)]
 pub enum ChangeStep {
-    /// Make this the leader's topology, then call [`RingChange::on_published`].
+    /// Commit this topology, then call [`RingChange::on_published`].
     Publish(Arc<Topology>),
     /// Send `request` to the node `to`. Pass its answer, with `id`, to [`RingChange::on_reply`].
     Send { to: NodeId, id: u64, request: Request },
@@ -149,8 +156,8 @@ pub struct PairStats {
 /// The time without a reply after which a node counts as silent. It is long, because requests queue
 /// for seconds at an overloaded node, and an overloaded cluster must be able to grow.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a node that is believed dead. It allows for five sends, because the node may be
-/// back already.
+/// Replaces [`SILENCE_TIMEOUT`] for a node that is believed dead. The node may be back already, so
+/// this is long enough to send it a request five times.
 pub const DEAD_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change in progress. The driver polls it, and feeds it replies and time.
@@ -171,6 +178,8 @@ impl RingChange {
     /// Starts `change` on `topology`, which must have no change in progress.
     pub fn new(topology: Arc<Topology>, change: Change, now: Time) -> RingChange {
         assert!(topology.stage().is_none(), "one change at a time");
+        // A join or a removal fills in the topology of its first stage, and publishes it below.
+        // The other changes keep the ring as it is, and return early.
         let mut record = topology.next_record();
         match change {
             Change::Add(member) => {
@@ -220,22 +229,22 @@ impl RingChange {
     /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring
     /// under the next epoch.
     ///
-    /// The change aborts if too few replicas are healthy while one that may still have data is
-    /// silent. `node` then stays recovering, and the driver tries again later.
+    /// If too few replicas are healthy, a silent replica may have the only copy of a write, so the
+    /// change aborts. `node` then stays recovering, and the driver tries again later.
     pub(crate) fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
         Rejoin::new(node, RejoinKind::OnlineRestore).start(topology, now)
     }
 
-    /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time
-    /// may be in progress.
-    pub(crate) fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
-        Repair::new(quiet).start(topology, now)
+    /// Starts a [`Change::Repair`] that raises no floor above `max_floor`. All writes with an
+    /// earlier timestamp must have ended.
+    pub(crate) fn repair_before(topology: Arc<Topology>, max_floor: Time, now: Time) -> RingChange {
+        Repair::new(max_floor).start(topology, now)
     }
 
-    /// Raises the floors of all ranges to `quiet` without a comparison. All owners must hold every
-    /// earlier write.
-    pub fn collect_garbage(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
-        Repair::without_comparison(quiet).start(topology, now)
+    /// Raises the floors of all ranges to `floor` without comparing the replicas. All owners must
+    /// hold every earlier write.
+    pub fn collect_garbage(topology: Arc<Topology>, floor: Time, now: Time) -> RingChange {
+        Repair::without_comparison(floor).start(topology, now)
     }
 
     /// Sets how much is compared and streamed at once.
@@ -276,8 +285,8 @@ impl RingChange {
             return;
         }
         match self.machine {
-            // The other nodes learn this topology through gossip, so a restore need not wait for
-            // those that are down.
+            // A restore fences only the nodes of its first fence, so it does not wait for other
+            // nodes that are down. The other nodes learn the topology through gossip.
             ChangeMachine::Rejoin(_) => self.run.fence_again(),
             _ => self.run.fence_all(),
         }
@@ -288,10 +297,10 @@ impl RingChange {
         self.run.inflight.get(&id).is_some_and(|sent| sent.to == node)
     }
 
-    /// Reports that an [awaited](RingChange::awaits) answer came from a new run of `node`.
+    /// Reports that `node` has restarted since its previous answer.
     ///
-    /// The restart may have lost whatever the node had received or confirmed, so the stage is
-    /// repeated from its fence.
+    /// The restart may have lost whatever the node had received or confirmed, so the work is
+    /// repeated from the last fence.
     pub(crate) fn on_restart(&mut self, node: NodeId) {
         match &mut self.machine {
             ChangeMachine::Rebalance(_) => {}
@@ -312,8 +321,8 @@ impl RingChange {
         if let Err(refusal) = &answer
             && !matches!(refusal, Refusal::Behind { .. })
         {
-            // The node may accept the request once it has been restarted, so the request stays in
-            // flight.
+            // The node cannot serve the request, so it counts as silent. It may be able to after a
+            // restart, so the request stays in flight and is resent.
             self.on_silence(from);
             return;
         }
@@ -321,15 +330,15 @@ impl RingChange {
         let Some(mut sent) = run.inflight.remove(&id) else { return };
         run.pace.on_answer(run.now, from, run.now.since(sent.first_sent));
         let Ok(reply) = answer else {
-            // The node is behind, and needs the topology first.
+            // The node's topology is outdated. With this flag, `run` sends it a fence in place of
+            // the request.
             sent.is_behind = true;
             run.send_again(sent);
             return;
         };
         run.on_progress(from);
 
-        // The reply is to the fence that was sent in place of the request. The request itself is
-        // still to be served.
+        // The node has answered that fence, so it has the topology now. Send the request itself.
         if sent.is_behind {
             run.on_fenced(from, reply);
             sent.is_behind = false;
@@ -337,7 +346,8 @@ impl RingChange {
             return;
         }
 
-        // A skipped node is back and has missed its streams, so repeat the stage.
+        // The last stage skips silent nodes, and may probe them with a fence. If one answers, it is
+        // back but has missed its streams, so repeat the stage.
         if matches!(reply, Reply::Fenced { .. }) && rebalance::is_handing_over(run) {
             run.fence_all();
             return;
@@ -355,6 +365,7 @@ impl RingChange {
             (Reply::Digests { digests, now }, ChangeMachine::Repair(repair)) => {
                 repair.on_digests(from, &sent.request, digests, now);
             }
+            // This ignores all replies but those to a fence, since the others only acknowledge.
             (reply, _) => run.on_fenced(from, reply),
         }
     }
@@ -370,9 +381,11 @@ impl RingChange {
         self.run.wake_at()
     }
 
-    /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or
-    /// aborts. Returns the nodes that have timed out: after [`SILENCE_TIMEOUT`] if the driver
-    /// believes that a node `is_up`, otherwise after [`DEAD_NODE_TIMEOUT`].
+    /// Resends unanswered requests, and returns the nodes that have timed out. The change then
+    /// continues without them, aborts, or keeps waiting for them.
+    ///
+    /// A node times out after [`SILENCE_TIMEOUT`] if the driver believes that it `is_up`, and
+    /// otherwise after [`DEAD_NODE_TIMEOUT`].
     pub fn on_time(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let timed_out = self.run.on_time(now, is_up);
         for &node in &timed_out {
@@ -386,7 +399,7 @@ impl RingChange {
     fn on_silence(&mut self, node: NodeId) {
         let run = &mut self.run;
         let is_new = run.silent.insert(node);
-        // A fence is evaluated only after every node has replied or timed out.
+        // During a fence, the machine decides later, once every node has replied or is silent.
         if matches!(run.phase, ChangePhase::Fence | ChangePhase::Over(_)) {
             return;
         }
@@ -400,7 +413,8 @@ impl RingChange {
     /// Stops waiting for `nodes`, which the operator has stopped permanently. Does nothing unless
     /// the change can no longer abort and [waits](RingChange::waits_for) for one of them.
     pub(crate) fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
-        if !self.run.topology.record().can_abort() && !self.waits_for().is_disjoint(nodes) {
+        let can_abort = self.run.topology.record().can_abort();
+        if !can_abort && self.waits_for().iter().any(|node| nodes.contains(node)) {
             self.run.given_up.extend(nodes);
             self.run.silent.extend(nodes);
             // Restart the stage to drop the outstanding requests to these nodes.
@@ -438,7 +452,7 @@ impl RingChange {
 
         // Each stage has a fixed share. Only streaming, which takes longest, advances within it.
         let streamed = |from: usize, to: usize| {
-            from + (to - from) * self.run.finished / self.run.streams.len().max(1)
+            from + (to - from) * self.run.finished_streams / self.run.streams.len().max(1)
         };
         let percent = match self.stage() {
             Some(Stage::Fencing) => 5,
@@ -451,6 +465,7 @@ impl RingChange {
                 ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish => streamed(80, 95),
                 _ => 80,
             },
+            // A repair, a rejoin and a clear have no stages. A join or a removal ends here too.
             None => match phase {
                 ChangePhase::Fence | ChangePhase::Digest | ChangePhase::Promise
                     if self.is_repair() =>
@@ -476,8 +491,8 @@ impl RingChange {
         matches!(self.machine, ChangeMachine::Repair(_))
     }
 
-    /// Returns the silent nodes that block the change. Returns none while a reply from another node
-    /// is pending.
+    /// Returns the silent nodes that block the change. The set is empty as long as the change also
+    /// awaits a node that is not silent.
     pub fn waits_for(&self) -> BTreeSet<NodeId> {
         let pending: BTreeSet<NodeId> = self.run.inflight.values().map(|sent| sent.to).collect();
         if pending.is_subset(&self.run.silent) { pending } else { BTreeSet::new() }

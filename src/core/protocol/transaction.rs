@@ -1,10 +1,10 @@
 //! Multi-key transactions: atomic and strictly serializable.
 //!
 //! They are built on gets, puts and [updates](super::operation) of single keys, which are
-//! linearizable. A transaction leaves an *intent* beside the old value of each key that it writes.
-//! Its *record*, a hidden key, decides whether the intents count. The scheme is that of Percolator
-//! (Peng and Dabek, 2010) and CockroachDB, with one version of each key and optimistic validation
-//! (Kung and Robinson, 1981).
+//! linearizable. A transaction leaves an *intent*, its tentative new value, beside the old value of
+//! each key that it writes. Its *record*, a hidden key, decides whether the intents count. The
+//! scheme is that of Percolator (Peng and Dabek, 2010) and CockroachDB, with one version of each
+//! key and optimistic validation (Kung and Robinson, 1981).
 //!
 //! ```text
 //! no record --create--> pending --commit--> committed --apply intents, then delete--> no record
@@ -13,30 +13,40 @@
 //!
 //! 1. **Read** the keys, and check the conditions.
 //! 2. **Create the record**, as pending. It lists the written keys.
-//! 3. **Place an intent** on each written key. The key's *id*, the version that readers see, does
-//!    not change.
+//! 3. **Place an intent** on each written key. The key's [*id*](Entry::id), the version of its last
+//!    write as readers see it, does not change.
 //! 4. **Validate.** Each key that was read must have the same id, and each written key must still
-//!    have the intent: a plain put replaces it. The transaction takes effect between steps 3 and 4.
+//!    have the intent, which a concurrent plain put would have replaced. If the transaction
+//!    commits, its place in the serial order is the moment between steps 3 and 4.
 //! 5. **Commit**: change the record from pending to committed. To abort is to delete a pending
 //!    record.
 //! 6. **Resolve** each intent into a value, and delete the record last.
 //!
 //! A transaction that only reads needs steps 1 and 4. One that names a single key needs step 1 and
-//! one write.
+//! one write. A transaction with many keys handles them in batches, called *windows*.
 //!
 //! # Dead coordinators
-//! A request that finds an intent has it [resolved](Procedure::unblock), and reads the key again. A
-//! pending transaction gets enough time for its round trips, and is then aborted. An older
-//! transaction that holds intents itself does not wait, which prevents deadlock ("wound-wait",
-//! Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep) the remaining transactions. Safety
-//! never depends on a timeout: the record alone decides.
+//! A request may find the intent of another transaction, the *blocker*, whose coordinator may be
+//! slow or dead. To [unblock](Procedure::unblock) itself, the request:
+//!
+//! 1. **Decides** the blocker by reading its record. If the record is pending, the request leaves
+//!    the blocker enough time for its round trips, and then aborts it.
+//! 2. **Resolves** the intent: applies it if the blocker has committed, and removes it otherwise.
+//! 3. Reads the key again.
+//!
+//! A transaction that holds intents itself aborts a younger blocker without waiting, which prevents
+//! deadlock ("wound-wait", Rosenkrantz et al., 1978). For intents that no request finds, each
+//! replica periodically runs a [*sweep*](Procedure::sweep). Safety never depends on a timeout: the
+//! record alone decides.
 //!
 //! # Clean-up
-//! Clean-up outlives the request that started it. On a slow network it takes longer than the
-//! request timeout, and would otherwise never finish. A request only waits for it
-//! ([`Demand::Unblock`]), and a commit that runs out of time moves it to the background
-//! ([`Demand::Defer`]). Several nodes may clean up the same keys, so a contended step backs off and
-//! then checks whether it is still needed.
+//! On a slow network, step 6 takes longer than the request timeout, so it would never finish if it
+//! ended with the request. Instead it can run as a separate procedure. A blocked request only waits
+//! for that procedure ([`Demand::Unblock`]), and a commit that runs out of time leaves it to the
+//! background ([`Demand::Defer`]).
+//!
+//! Several nodes may clean up the same key at once. An update that loses to another is *contended*:
+//! it backs off, and then checks whether it is still needed.
 //!
 //! # Driving it
 //! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it
@@ -89,8 +99,8 @@ impl From<Box<StepFailure>> for TransactionError {
 }
 
 impl Procedure<Conclusion> {
-    /// Runs a transaction, and repeats it after a conflict. It takes `window` keys at a time. For
-    /// `max_wait` see [`Blocker`].
+    /// Runs a transaction, and repeats it after a conflict. It takes `window` keys at a time, and
+    /// gives a pending blocker [`max_wait`](Blocker::max_wait) to finish.
     pub fn commit(transaction: Arc<Transaction>, max_wait: Duration, window: usize) -> Self {
         Procedure::new(|context| async move {
             Coordinator { context, max_wait, window }.run(&transaction).await
@@ -102,8 +112,10 @@ impl Procedure<Conclusion> {
         Procedure::new(|context| async move { conclusion(context.unblock(blocker).await) })
     }
 
-    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is
-    /// missing, the transaction may also have committed and cleaned up meanwhile.
+    /// Decides a blocker, and resolves its intents on `keys`.
+    ///
+    /// The caller must read the keys again, because a missing record does not prove an abort: the
+    /// blocker may have committed and cleaned up since the caller saw its intent.
     pub(crate) fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
         Procedure::new(|context| async move {
             let coordinator = Coordinator::new(context, max_wait);
@@ -112,7 +124,8 @@ impl Procedure<Conclusion> {
         })
     }
 
-    /// Finishes abandoned transactions. Each comes with the keys known to hold its intents.
+    /// Decides abandoned transactions without waiting, and cleans up after them. Each comes with
+    /// the keys known to hold its intents.
     pub(crate) fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(|context| async move {
             Coordinator::new(context, Duration::ZERO).finish_all(transactions).await
@@ -137,7 +150,7 @@ impl Procedure<Conclusion> {
         })
     }
 
-    /// Cleans up after a transaction whose `record` is final.
+    /// Cleans up after a transaction that has committed, or never will, as its `record` says.
     fn clean_up(id: TransactionId, record: Record, window: usize) -> Self {
         Procedure::new(|context| async move {
             let coordinator = Coordinator::in_background(context, Duration::ZERO, window);
@@ -162,7 +175,8 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
     }
 }
 
-/// The steps of the protocol.
+/// Runs the steps of the protocol for a [`Procedure`]. Each `await` hands a [`Demand`] to the
+/// driver.
 struct Coordinator {
     context: Context,
     /// See [`Blocker::max_wait`].
@@ -171,8 +185,11 @@ struct Coordinator {
     window: usize,
 }
 
-/// The state of a key that validation compares: its id, and whether it has a value. A missing key's
-/// id is its floor, so that a write is noticed even if it was deleted and purged since.
+/// The state of a key that validation compares: its [id](Entry::id), and whether it has a value.
+///
+/// A missing key's id is its range's [floor](super#terms). Suppose that the key is written, deleted
+/// and purged between two reads. Both reads miss it, but the purge needed a higher floor, so the
+/// ids differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct KeyState {
     id: Version,
@@ -195,24 +212,29 @@ impl Coordinator {
         Coordinator { context, max_wait, window: window.min(BACKGROUND_WINDOW) }
     }
 
+    /// Attempts the transaction until it does not conflict, each time under a new id.
     async fn run(&self, transaction: &Transaction) -> Conclusion {
         let Some(first_key) = transaction.first_key() else { return Ok(Vec::new()) };
         for conflicts in 0..MAX_ATTEMPTS {
             let id = TransactionId::new(self.context.clocks().version, first_key.token());
             match self.attempt(id, transaction).await {
-                Err(TransactionError::Conflict) => self.context.pause(backoff(id, conflicts)).await,
+                Err(TransactionError::Conflict) => {
+                    self.context.pause(conflict_backoff(id, conflicts)).await
+                }
                 conclusion => return conclusion,
             }
         }
         Err(TransactionError::Conflict)
     }
 
+    /// Runs the steps that the transaction needs, once. Returns the values of its reads.
     async fn attempt(&self, id: TransactionId, transaction: &Transaction) -> Conclusion {
         let (read_states, values) = self.read(transaction).await?;
         let is_on_one_key = transaction.keys().len() == 1;
         match transaction.writes.first_key_value() {
             // A single read is linearizable on its own, so it needs no validation.
             None if is_on_one_key => {}
+            // A read-only transaction places no intents.
             None => self.validate(None, &read_states, &[]).await?,
             Some((key, write)) if is_on_one_key => {
                 self.write_one(key, write, read_states.get(key)).await?
@@ -266,7 +288,8 @@ impl Coordinator {
         Ok((read_states, values))
     }
 
-    /// Writes a transaction's only key, provided that its state still matches `read_state`.
+    /// Writes a transaction's only key. If step 1 has read the key, the write takes effect only if
+    /// the key still has that `read_state`.
     async fn write_one(
         &self,
         key: &Key,
@@ -296,7 +319,8 @@ impl Coordinator {
         let keys = transaction.writes.keys().cloned().collect();
         let read_windows = u16::try_from(read_states.len() / self.window).unwrap_or(u16::MAX);
         let mut record = Record { is_committed: false, keys, read_windows };
-        // The record comes first: a request that finds none removes the intent.
+        // The record comes first, because a request that finds an intent without a record takes the
+        // transaction for aborted.
         let create = KeyStep::Put { value: Some(record.encode()), expires: None };
         self.context.run_one(Phase::CreateRecord, &record_key, create).await?;
 
@@ -342,7 +366,7 @@ impl Coordinator {
     }
 
     /// Step 4: checks that the keys in `read_states` are unchanged, and that the sorted
-    /// `written_keys` still have their intents.
+    /// `written_keys` still have the intents of `own_id`, which is `None` if there are no writes.
     async fn validate(
         &self,
         own_id: Option<TransactionId>,
@@ -385,14 +409,14 @@ impl Coordinator {
         // An intent without a record counts as aborted, so a committed record must outlast all its
         // intents.
         if result.is_ok() || !record.is_committed {
-            // Delete the record even if it is already gone, for the replicas that missed the
-            // deletion.
+            // Delete the record even if it seems gone, because some replicas may have missed the
+            // earlier deletion.
             self.context.run_one(Phase::DeleteRecord, &Key::record(id), record.delete()).await?;
         }
         result
     }
 
-    /// Resolves as many of the intents on `keys` as it can.
+    /// Resolves the intents on `keys`. Goes on after a window fails, and returns the first failure.
     async fn resolve(
         &self,
         id: TransactionId,
@@ -437,7 +461,8 @@ impl Coordinator {
             self.back_off(started, retries).await;
             retries += 1;
 
-            // The competitor may have resolved them. A get checks that without taking a ballot.
+            // The competing node may have resolved these intents. Check with gets, which unlike
+            // updates take no Paxos ballot, and so do not disturb the competitor.
             let gets = contended_keys.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
             let results = self.context.run(Phase::Read, gets).await;
             for (key, result) in contended_keys.into_iter().zip(results) {
@@ -449,8 +474,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Backs off after a contended step. The limit is the step's duration, doubled for each of the
-    /// earlier `retries`.
+    /// Pauses for a random time after a contended step that began at `started`. The longest pause
+    /// is the step's duration, doubled for each of the earlier `retries`.
     async fn back_off(&self, started: Time, retries: u32) {
         let Clocks { now, version } = self.context.clocks();
         let limit = (now.since(started).max(FIRST_PAUSE) * (1 << retries)).min(MAX_CONTENDED_PAUSE);
@@ -502,6 +527,7 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Finishes each transaction in turn, and returns the first failure.
     async fn finish_all(&self, transactions: BTreeMap<TransactionId, Vec<Key>>) -> Conclusion {
         let mut result = Ok(());
         // A transaction that lacks a quorum must not block the others.
@@ -523,16 +549,17 @@ impl Coordinator {
         self.clean_up(id, &record, &keys).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending after its
-    /// [`pending_timeout`].
+    /// Waits for a transaction to end, and aborts it if it is still pending after its
+    /// [`pending_timeout`]. Unless the returned record is committed, the transaction's remaining
+    /// intents count as aborted.
     async fn decide(
         &self,
         id: TransactionId,
         max_wait: Duration,
     ) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
-        // The other coordinator's clock may be ahead, so from here on the age is the sum of the
-        // waits.
+        // The id's time is from the clock of the transaction's coordinator. If that clock is ahead,
+        // the age would stay zero. So compute it only once, and then add the time that passes here.
         let mut age = self.context.clocks().now.since(id.version.time);
         let mut pause = FIRST_PAUSE;
         let mut reads = 0;
@@ -588,7 +615,7 @@ fn check_read_size(size: usize) -> Result<(), TransactionError> {
 
 /// Returns a random backoff whose limit doubles with each conflict. The hash of the unique id
 /// supplies the randomness.
-fn backoff(id: TransactionId, conflicts: u32) -> Duration {
+fn conflict_backoff(id: TransactionId, conflicts: u32) -> Duration {
     let limit = FIRST_PAUSE.as_micros() << conflicts.min(MAX_DOUBLINGS);
     Duration::from_micros(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
 }
@@ -599,8 +626,8 @@ fn pending_timeout(max_wait: Duration, round_trip: Duration, record: &Record) ->
     if max_wait == Duration::ZERO {
         return Duration::ZERO;
     }
-    let windows = (record.keys.len() / WINDOW) as u64 + u64::from(record.read_windows);
-    max_wait.max(round_trip * (PENDING_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
+    let extra_windows = (record.keys.len() / WINDOW) as u64 + u64::from(record.read_windows);
+    max_wait.max(round_trip * (PENDING_ROUND_TRIPS + extra_windows * ROUND_TRIPS_PER_WINDOW))
 }
 
 /// Returns the [`Blocker::max_wait`] of a request with this `timeout`: a quarter, at most 250 ms.
@@ -613,9 +640,11 @@ pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
 /// The limit for background clean-up. It is small because client requests queue behind every
 /// replica's sweep.
 const BACKGROUND_WINDOW: usize = 8;
-/// A commit is decided after seven round trips. Some may have to be repeated.
+/// The round trips that a pending transaction is given. It needs seven to commit, and some may have
+/// to be repeated.
 const PENDING_ROUND_TRIPS: u64 = 10;
-/// Each additional window takes three round trips for written keys, and two for read keys.
+/// The round trips that it is given for each extra window. A window of written keys needs three,
+/// and a window of read keys two.
 const ROUND_TRIPS_PER_WINDOW: u64 = 4;
 /// The retry limit for a contended clean-up step. The next request or sweep starts over.
 const MAX_CONTENDED_RETRIES: u32 = 6;
@@ -625,7 +654,7 @@ const MAX_CONTENDED_PAUSE: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// The maximum interval for polling a pending record.
 const MAX_PAUSE: Duration = Duration::from_millis(32);
-/// Caps the backoff at 128 ms.
+/// Caps the backoff after a conflict at 128 ms.
 const MAX_DOUBLINGS: u32 = 5;
 /// More attempts than fit into the default timeout. The limit matters only if the driver has no
 /// deadline.

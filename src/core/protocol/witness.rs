@@ -2,18 +2,21 @@
 //! backup.
 //!
 //! Such a WAL is intact, so the node cannot detect the loss itself, but its peers can. Every
-//! message says how far the sender's WAL was synced at startup, and how far it is synced now. A
-//! *witness* is any peer that remembers the latter position. If the node later restarts below it,
-//! the witness ignores the node's messages and reports the rollback to it. Active Directory detects
-//! a "USN rollback" in the same way.
+//! message carries a *claim* with two *marks*: how far the sender's WAL was synced at startup, and
+//! how far it is synced now. A *witness* is any peer that remembers the highest mark of a node.
+//!
+//! For example, a witness sees a node reach mark 50. The node then starts from a backup, in a new
+//! *run*, at mark 30. The witness now ignores the node's messages, and reports the rollback to
+//! it. Active Directory detects a "USN rollback" in the same way.
 //!
 //! # Caveats
 //! - Until it reaches a witness, the node serves its old data. It therefore gossips to several
 //!   nodes at startup.
 //! - A rollback goes undetected if it affects all nodes, or if nothing was synced between the
 //!   backup and the last message.
-//! - A recovering node makes no claim: it knows that it has lost data. Its restore raises the
-//!   epoch, so that its next claim is above all earlier ones.
+//! - A recovering node makes no claim: it knows that it has lost data. The *restore*, in which it
+//!   gets that data back from other replicas, raises the epoch. So its next claim is above all
+//!   earlier ones.
 
 use std::collections::BTreeMap;
 

@@ -255,7 +255,7 @@ impl Topology {
     }
 
     /// Encodes the record for a WAL, with postcard. If a member is outside the default zone, the
-    /// zones of all members follow. Otherwise the bytes are those of a kvsim without zones.
+    /// zones of all members follow the record.
     pub fn encode(&self) -> Vec<u8> {
         self.record.encode()
     }
@@ -360,8 +360,8 @@ impl Topology {
         current
     }
 
-    /// Returns true if `node` is in a write set of `token`. A node may hold only such tokens
-    /// (RING-6).
+    /// Returns true if `node` receives the writes of `token`, as a current or a next owner. A node
+    /// may hold only such tokens (RING-6).
     pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
         let (current, next) = self.replica_sets(token);
         current.contains(node) || next.is_some_and(|next| next.contains(node))
@@ -386,8 +386,8 @@ impl Topology {
     /// Replans a write that started under an older topology.
     ///
     /// If the ring has shrunk below the level, the plan requires all replicas instead of failing.
-    /// If no member is left, the plan is unsatisfiable, and the operation reports whether it has
-    /// already stored anything.
+    /// If no member is left, it returns a plan that cannot be met, not an error. The operation then
+    /// fails by itself, and reports whether it has already stored anything.
     pub(crate) fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
         if let Ok(plan) = self.write_plan(token, level) {
             return plan;
@@ -436,9 +436,9 @@ impl Topology {
         level: Level,
     ) -> Result<ReadPlan, NoPlan> {
         let current = Need::at(level, current)?;
-        // The repair is a write, and needs a majority of the next owners too. A read that would not
-        // wait for that on the next ring must not wait for it now: ONE is a majority of a single
-        // replica, but not of two.
+        // The repair is a write, so it needs a majority of the next owners too. A read waits for it
+        // only if the level is a majority of both sets. For example, while a key goes from one
+        // replica to two, a read at `one` must not wait for both.
         let is_next_majority = next.is_none_or(|next| level.need(next.len()) > next.len() / 2);
         let blocking_repair = current.is_majority() && is_next_majority;
 
@@ -491,6 +491,7 @@ impl<'de> Deserialize<'de> for Topology {
 }
 
 impl Need {
+    /// One reply from no replicas.
     const UNMEETABLE: Need = Need { replicas: Replicas::NONE, need: 1 };
 
     /// Returns how many of `replicas` must reply at `level`.
@@ -573,7 +574,7 @@ impl TopologyRecord {
 
         // This comes last, because it searches both rings for each dead node. Their sizes are
         // within the limit by now.
-        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(|node| self.drops(*node))
+        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(|node| self.is_leaving(*node))
     }
 
     /// Returns true if all ids, names and zones are valid, and both rings agree on them.
@@ -594,7 +595,7 @@ impl TopologyRecord {
     }
 
     /// Returns true if `node` is in the current ring, but not in the next.
-    fn drops(&self, node: NodeId) -> bool {
+    fn is_leaving(&self, node: NodeId) -> bool {
         self.members.iter().any(|member| member.id == node)
             && !self.next_members().iter().any(|member| member.id == node)
     }

@@ -36,9 +36,10 @@
 //! [`Directory::set_has_nodes`].
 //!
 //! # Zones
-//! A kvsim without zones cannot decode a topology that has them, and would mistake it for a
-//! missing one. So FORMAT gets a higher version before the first such topology is written, which
-//! makes that kvsim refuse the directory. Other directories keep the old version.
+//! A build of kvsim that predates zones cannot decode a topology with zones, and would conclude
+//! that the WAL has no topology. So FORMAT gets a higher version before the first such topology is
+//! written, which makes that build refuse the directory. A directory without zones keeps the lower
+//! version.
 //!
 //! # Untrusted directories
 //! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and
@@ -98,12 +99,13 @@ pub struct Manifest {
 }
 
 named_enum! {
-    /// A small metadata file in the data directory.
+    /// A small metadata file in the data directory. A leading `_` keeps its name apart from the
+    /// nodes' directories, because no node's name can begin with one.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Note {
         /// The addresses of the other nodes.
         Peers = "PEERS",
-        /// The number of power losses of each simulated node. No name can begin with `_`.
+        /// The number of power losses of each simulated node.
         Boots = "_BOOTS",
         /// How far each node's WAL was fsynced. A shorter WAL was restored from a backup.
         Marks = "_MARKS",
@@ -217,7 +219,7 @@ impl Directory {
         settings: &Manifest,
     ) -> Result<(Directory, Vec<String>), StorageError> {
         let LockedDir { disk, path, lock } = locked_dir;
-        let DirListing { has_format, has_temporary, mut names } = DirListing::read(&*disk, &path)?;
+        let DirListing { has_format, has_format_tmp, mut names } = DirListing::read(&*disk, &path)?;
         let (format, has_nodes) =
             if has_format { read_format(&*disk, FORMAT)? } else { (*settings, false) };
         let directory = Directory {
@@ -231,22 +233,23 @@ impl Directory {
         };
 
         if !has_format {
-            // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would
-            // look foreign.
+            // Move the nodes of an interrupted creation aside before replacing FORMAT.tmp. After a
+            // crash, nodes without a valid FORMAT.tmp would make the directory look foreign.
             for name in names.drain(..) {
                 directory.remove_node(&name)?;
             }
         }
 
+        // Begin the creation of a new directory, or remove the leftover of an update of FORMAT.
         directory.update(FORMAT, |disk| {
             if !has_format {
-                if has_temporary {
+                if has_format_tmp {
                     // The previous run may have moved nodes aside and crashed before the directory
                     // fsync.
                     disk.sync_dir("")?;
                 }
                 write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
-            } else if has_temporary {
+            } else if has_format_tmp {
                 disk.remove(FORMAT_TMP)?;
             }
 
@@ -323,8 +326,8 @@ impl Directory {
         }
     }
 
-    /// Fails with E106 if the directory belongs to a live node. A store would consider the other
-    /// members' WALs lost.
+    /// Fails with E106 if the directory belongs to a `kvsim node` process. Such a directory holds
+    /// the WAL of only one member, so the embedded store would consider the other WALs lost.
     pub(crate) fn refuse_live_node(&self) -> Result<(), StorageError> {
         let has_peers = !self.read_note(Note::Peers)?.is_empty();
         if has_peers {
@@ -401,7 +404,7 @@ impl Directory {
         check("vnodes", vnodes.map(u64::from), self.format.vnodes.into())
     }
 
-    /// Runs `write`, and names the file `name` in its error.
+    /// Runs `write`, which changes the file `name`. An I/O error is reported with that file's path.
     fn update(
         &self,
         name: &str,
@@ -421,6 +424,17 @@ pub fn node_uid(cluster_uid: u64, name: &str, node: NodeId) -> u64 {
 
 impl Manifest {
     /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing.
+    ///
+    /// ```text
+    /// kvsim data directory
+    /// format: 2
+    /// clock: virtual
+    /// copies: 3
+    /// vnodes: 128
+    /// cluster: <16 hex digits>
+    /// nodes: some
+    /// check: <16 hex digits>
+    /// ```
     fn to_text(self, has_nodes: bool) -> String {
         let nodes = if has_nodes { "some" } else { "none" };
         let Manifest { clock, replicas, vnodes, cluster_uid: uid, has_zones } = self;
@@ -433,7 +447,8 @@ impl Manifest {
         format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
     }
 
-    /// Parses FORMAT. Returns `None` unless `text` is exactly what [`Manifest::to_text`] writes.
+    /// Parses FORMAT into the manifest, and whether the directory has nodes. Returns `None` unless
+    /// `text` is exactly what [`Manifest::to_text`] writes.
     fn from_text(text: &str) -> Option<(Manifest, bool)> {
         let field =
             |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
@@ -454,7 +469,8 @@ impl Manifest {
 #[derive(Debug, Default)]
 struct DirListing {
     has_format: bool,
-    has_temporary: bool,
+    has_format_tmp: bool,
+    /// The names of the nodes' directories.
     names: Vec<String>,
 }
 
@@ -477,7 +493,7 @@ impl DirListing {
             if entry == FORMAT {
                 listing.has_format = true;
             } else if entry == FORMAT_TMP {
-                listing.has_temporary = true;
+                listing.has_format_tmp = true;
             } else if let Some(name) = entry.strip_suffix('/')
                 && check_name(name).is_ok()
             {
@@ -499,9 +515,9 @@ impl DirListing {
             return Ok(());
         }
 
-        // FORMAT may appear concurrently if another process is creating the directory. Locking will
-        // then fail.
-        let is_incomplete = self.has_temporary
+        // If another process is creating the directory, it may have renamed FORMAT.tmp to FORMAT
+        // since the listing. Accept that here, because locking will fail anyway.
+        let is_incomplete = self.has_format_tmp
             && (read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok());
         if is_incomplete {
             return Ok(());
@@ -520,9 +536,9 @@ impl DirListing {
 
 /// Fails with E104 if FORMAT or any segment has an old format.
 ///
-/// It runs first, because locking writes to LOCK, and recovery may repair one node's WAL before it
-/// reads the next. Other errors are left to those steps: without the lock, another process may be
-/// changing the files.
+/// A refused directory must stay unchanged, so this runs first: locking writes to LOCK, and
+/// recovery may repair one node's WAL before it reads the next. All other errors are ignored here,
+/// because without the lock another process may be changing the files.
 fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
     for name in list_files(disk, path).unwrap_or_default() {
         let is_old = if name.ends_with(".wal") {
@@ -640,13 +656,13 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
         }
     }
 
-    // Report corruption even without the title. The hint for a foreign file would have the user
-    // remove FORMAT.
+    // A FORMAT without the title counts as corrupt, not as foreign, because the hint for a foreign
+    // file would have the user remove FORMAT.
     Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file })
 }
 
-/// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and
-/// not with `found`.
+/// Returns `true` if the version number `found` in FORMAT is corrupt: the checksum matches once a
+/// known version replaces it.
 fn has_damaged_version(text: &str, found: u32) -> bool {
     [FORMAT_VERSION, ZONES_VERSION].into_iter().any(|known| {
         let repaired = text.replacen(&format!("format: {found}"), &format!("format: {known}"), 1);

@@ -10,6 +10,9 @@
 //!     16        1        8                       2                rest    bytes
 //! ```
 //!
+//! The [lineage](Lineage) holds the ids of the key's last writes, and a transaction's pending write
+//! (its [intent](Intent)) if there is one.
+//!
 //! Tests pin the exact bytes, and any change needs a new [`FORMAT_VERSION`].
 //!
 //! The checksum [`seed`] depends on the node and the segment, so a misdirected write from another
@@ -36,7 +39,7 @@ pub(crate) const FORMAT_VERSION: u32 = 5;
 pub const HEADER_BYTES: usize = 64;
 /// The size of a compacted segment's [`trailer`], in bytes.
 pub(crate) const TRAILER_BYTES: usize = 8;
-/// The size of a record without its body, in bytes.
+/// The size of a record's *frame*, the fields before its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
 /// The longest record, in bytes. An entry with an intent has two values, and the rest needs far
 /// less than 1 MiB.
@@ -61,7 +64,8 @@ pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
     /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version.
-    /// `Version::MAX` drops all, except for the ballots in a range of one token.
+    /// `Version::MAX` drops all of them. A range of one token drops one key, and keeps that key's
+    /// Paxos ballot.
     Discard { ranges: Vec<TokenRange>, upto: Version },
     /// Raises the [floor](super::store) of `range`: missing keys count as deleted up to `version`.
     Floor { range: TokenRange, version: Version },
@@ -74,11 +78,12 @@ pub enum RecordBody {
     Clock { time: Time },
     /// Records which acknowledged data the node has lost and not yet restored from other replicas.
     Recovering { lost: LostData },
-    /// The node acknowledges writes before fsync during the machine boot with this id (never 0).
-    /// `None` means that all acknowledged writes are in the WAL.
+    /// The node acknowledges writes before fsync, and `boot` (never 0) identifies the machine's
+    /// current boot. A restart in another boot may thus have lost writes. `None` means that all
+    /// acknowledged writes are in the WAL.
     Boot { boot: Option<u128> },
     /// The node's election state: term, vote and accepted topology. If it is empty, that state was
-    /// lost.
+    /// lost. It is unrelated to the Paxos ballots of keys.
     Ballot { encoded: Vec<u8> },
     /// The node's SWIM incarnation. Only the node itself raises it, and it never decreases.
     Incarnation { incarnation: u64 },
@@ -464,9 +469,12 @@ fn get_range(bytes: &mut &[u8]) -> Result<TokenRange, TryGetError> {
 }
 
 /// The header of a segment file: the WAL that it belongs to, and its position in that WAL.
+///
+/// On disk it has eight fields of eight bytes: the magic bytes, the format version, the five fields
+/// below in order (0 for `None`), and a checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentHeader {
-    /// The node that the WAL belongs to.
+    /// The unique id of the node that the WAL belongs to.
     pub uid: u64,
     /// The sequence number of the first record. It is also the file's name.
     pub first_sequence: u64,
@@ -504,7 +512,7 @@ impl SegmentHeader {
         self.compacted_upto.is_some()
     }
 
-    fn version(&self) -> u32 {
+    fn format_version(&self) -> u32 {
         if self.has_trailer() { FORMAT_VERSION } else { UNCOMPACTED_VERSION }
     }
 
@@ -513,7 +521,7 @@ impl SegmentHeader {
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto } = *self;
         let fields = [
-            self.version().into(),
+            self.format_version().into(),
             uid,
             first_sequence,
             epoch.0,
@@ -530,8 +538,8 @@ impl SegmentHeader {
 
     /// Decodes the header at the start of a file.
     pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
-        // Check this first. Otherwise the file would look foreign or newer, and `--recover prefix`
-        // would skip it.
+        // Check this first. A segment whose magic bytes or format version are corrupt would look
+        // foreign or newer below, and `--recover prefix` would skip it.
         if has_damaged_signature(bytes) {
             return Err(HeaderError::Damaged);
         }
@@ -571,7 +579,8 @@ impl SegmentHeader {
             return Err(HeaderError::Damaged);
         }
 
-        match version.cmp(&header.version()) {
+        // The stored version must be the one that this code would write for the same header.
+        match version.cmp(&header.format_version()) {
             Ordering::Equal => Ok(header),
             Ordering::Less => Err(HeaderError::Older),
             Ordering::Greater => Err(HeaderError::Damaged),
@@ -631,6 +640,7 @@ const KIND_RECOVERING: u8 = 6;
 const KIND_BOOT: u8 = 7;
 pub(super) const KIND_BALLOT: u8 = 8;
 pub(super) const KIND_INCARNATION: u8 = 9;
+/// The highest kind: see [`RecordHeader::is_plausible`].
 const KIND_PROMISE: u8 = 10;
 
 /// The flag bits of a write.

@@ -1,11 +1,11 @@
 //! The storage engine of one node: a [`Wal`] on disk, and a table and a [`Cache`] in memory.
 //!
-//! The table maps each key to the location of its newest WAL record. All keys must fit in memory,
-//! but values need not.
+//! The table maps each key to a *slot*: the version and the WAL location of its newest entry. All
+//! keys must fit in memory, but values need not.
 //!
 //! - [`Store::put`] appends a record and updates the table, unless the store has that entry or a
-//!   newer one. A delete puts a tombstone. The record is only staged, so the caller must
-//!   [commit](Store::commit) it before replying.
+//!   newer one. A delete puts a tombstone. The record is only *staged* in the WAL's buffer, so the
+//!   caller must [commit](Store::commit) it before replying.
 //! - [`Store::get`] looks up the key in the table, and takes the value from the cache or from one
 //!   WAL read.
 //! - [`Store::open`] runs on every restart. It replays the whole WAL to rebuild the table, and
@@ -72,6 +72,8 @@ mod tests;
 /// `read_ahead` or `compacting`, `control`, shards ascending, then the cache or the WAL.
 ///
 /// # Invariants
+/// Codes such as WAL-3 name an [`Invariant`](crate::types::Invariant).
+///
 /// - The epoch only increases, and only after its topology is logged. A put applies only at the
 ///   store's epoch.
 /// - A change updates the WAL, the cache and the table under one shard lock. So a replay rebuilds
@@ -86,8 +88,8 @@ pub struct Store {
     cache: Mutex<Cache>,
     /// Changes only while all shards are locked, so holding any one shard lock keeps it stable.
     epoch: AtomicU64,
-    /// Set once the store has seen a lineage or an internal key. Until then, requests skip the
-    /// Paxos ballot lookup.
+    /// Set once the store has seen an entry that an update or a transaction wrote. Until then no
+    /// key has a [Paxos ballot](ballots), so requests skip that lookup.
     has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     compacting: Mutex<CompactionState>,
@@ -125,11 +127,12 @@ impl Store {
                 }
                 RecordBody::Clock { time } => state.time = state.time.max(time),
                 RecordBody::Topology { encoded } => {
-                    // Only a topology raises the epoch. The discards before it carry the new epoch
-                    // already.
+                    // Take the epoch only from a topology. Adopting one first logs its discards in
+                    // the new epoch, and a crash may come between those and the topology.
                     epoch = record.epoch;
                     state.topology = Some(encoded);
                 }
+                // A discard of all tokens up to a given version is a clear.
                 RecordBody::Discard { ranges, upto }
                     if ranges == [TokenRange::ALL] && upto < Version::MAX =>
                 {
@@ -173,8 +176,8 @@ impl Store {
         self.apply(epoch, key, entry, bound)
     }
 
-    /// Applies an entry. Given whether the key is present, `bound` returns the highest version to
-    /// reject: clients and other replicas have different rules.
+    /// Applies an entry for [`Store::put`] or [`Store::absorb`]. The two differ only in the
+    /// versions that they reject: `bound(shard, is_key_present)` returns the highest of those.
     #[inline]
     fn apply(
         &self,
@@ -249,8 +252,9 @@ impl Store {
         self.wal.try_commit(position)
     }
 
-    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the
-    /// floor only if the key is missing.
+    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, because a
+    /// repair copies old entries after it has raised the promise. Checks the floor only if the key
+    /// is missing, because only then may its tombstone have been purged.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let lost = self.control().latest.lost;
         let bound = |shard: &Shard, is_present| {
@@ -366,7 +370,7 @@ impl Store {
     /// Like [`Store::maintain`], for a caller that knows when the periodic fsync `is_due`.
     pub(crate) fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
         if is_due {
-            self.wal.end_interval()?;
+            self.wal.periodic_sync()?;
         } else {
             self.wal.check()?;
         }
@@ -416,10 +420,9 @@ impl Store {
         self.wal.bytes()
     }
 
-    /// Returns the total number of entries, and how many a higher floor could purge: tombstones and
-    /// values with a TTL.
-    pub(crate) fn gc_counts(&self) -> (u64, u64) {
-        self.table.len_and(Shard::gc_candidates)
+    pub(crate) fn gc_counts(&self) -> GcCounts {
+        let (entries, garbage) = self.table.len_and(Shard::gc_candidates);
+        GcCounts { entries, garbage }
     }
 
     /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is
@@ -433,7 +436,7 @@ impl Store {
         if store_epoch == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(store_epoch)) }
     }
 
-    /// Looks up `key`, and maps its slot to the result with `answer`.
+    /// Looks up `key`. `answer` turns its slot, if it has one, into [`Lookup::found`].
     #[inline]
     fn lookup<T>(
         &self,
@@ -466,10 +469,11 @@ impl Store {
             return Ok(entry.supersedes(&self.read_entry(key, slot)?));
         }
 
+        // Rebuild the stored entry from its slot, and read the WAL only as a last resort.
         let value = if slot.tombstone {
             None
         } else if entry.value.is_none() {
-            // Against a tombstone it only matters that there is a value.
+            // `entry` is a tombstone, so any value can stand in for the stored one.
             Some(Value::default())
         } else if let Some(cached) = self.cached(key) {
             Some(cached)
@@ -596,7 +600,7 @@ type StoreResult<T> = Result<T, StoreRefusal>;
 /// The result of a key lookup.
 #[derive(Clone, Debug)]
 pub struct Lookup<T> {
-    /// The result.
+    /// The answer to the lookup, such as the key's entry or version.
     pub found: T,
     /// The position to commit before replying, if the key's record is only staged.
     pub staged: Option<WalPosition>,
@@ -637,6 +641,14 @@ pub struct StoreStats {
     pub log_bytes: u64,
 }
 
+/// The counts that decide when to collect garbage.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct GcCounts {
+    pub entries: u64,
+    /// The entries that a higher floor could purge: tombstones, and values with a TTL.
+    pub garbage: u64,
+}
+
 /// A key in a page of [`Store::list`]. Ordered by key, and then by version.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct KeyListing {
@@ -646,8 +658,8 @@ pub struct KeyListing {
     pub version: Version,
     /// `true` if it has a value that has not expired.
     pub visible: bool,
-    /// `true` if it has an intent. The other fields then describe the old value, even if the
-    /// transaction has committed.
+    /// `true` if it has an intent: a transaction's write that is not resolved yet. The other fields
+    /// then describe the old value, even if the transaction has committed.
     pub has_intent: bool,
 }
 
@@ -679,9 +691,10 @@ pub struct RecoveredState {
     /// `true` if the WAL is shorter than it is known to have been. Set by the caller, not by the
     /// store.
     pub is_rolled_back: bool,
-    /// The last election state (term, vote and accepted topology), encoded.
+    /// The last election state (term, vote and accepted topology), encoded. It is unrelated to the
+    /// Paxos ballots of keys.
     pub ballot: Option<Vec<u8>>,
-    /// The highest incarnation, or 0 before the first.
+    /// The node's highest incarnation number in the gossip, or 0 before the first.
     pub incarnation: u64,
 }
 
@@ -775,9 +788,9 @@ fn deleted_upto(shard: &Shard, key: &Key, lost: LostData) -> Version {
     if lost < LostData::Synced {
         return shard.floor(key.token());
     }
-    // After losing fsynced records, a key can be missing without a delete: compaction dropped its
-    // old entry, and the new one is lost. The floor proves nothing then, but a clear or an unpurged
-    // tombstone still does.
+    // The store has lost fsynced records, so a key can be missing without a delete: compaction
+    // dropped its old entry, and the new one is lost. The floor then proves no delete. Only a clear
+    // does, or a droppable entry that compaction has yet to purge.
     let tombstone_version = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
     shard.cleared.at(key.token()).max(tombstone_version)
 }

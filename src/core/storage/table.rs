@@ -2,11 +2,16 @@
 //!
 //! The top bits of a token select a shard, so shards are in token order. Each shard has its own
 //! lock, a hash table of keys (`slots`), running totals (`counts`), and the
-//! [floors and promises](super::store) of its tokens (`floors`).
+//! [floors and promises](super::store) of its tokens (`floors`): the versions up to which a missing
+//! key counts as deleted, and up to which puts are rejected.
 //!
 //! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that
 //! expired by the floor's time. Each replica purges it in some later compaction. Responses, pages
-//! and digests omit it, so replicas look the same whether or not they have purged it yet.
+//! and digests omit it, so replicas look the same whether or not they have purged it yet. All other
+//! entries are *current*.
+//!
+//! Besides the clients' keys, the table holds [hidden keys](Key::is_hidden): the Paxos ballot of a
+//! key, which shares that key's token, and the records of transactions.
 //!
 //! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one
 //! by one, so it is not a snapshot.
@@ -33,9 +38,10 @@ pub struct Slot {
     pub version: Version,
     pub expires: Option<Time>,
     pub tombstone: bool,
-    /// True if its record has a lineage, which only the WAL keeps.
+    /// True if its record has a [lineage](crate::types::Lineage), which only the WAL keeps.
     pub has_lineage: bool,
-    /// True if that lineage has an intent. The other fields describe the old value.
+    /// True if that lineage has an *intent*: a write that takes effect if its transaction commits.
+    /// The other fields describe the value before that write.
     pub has_intent: bool,
     /// The location of its record.
     pub at: Location,
@@ -126,8 +132,8 @@ impl Table {
         self.parts(range).map(|(index, part)| (self.lock_shard(index), part))
     }
 
-    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of
-    /// `range`.
+    /// Splits `range` into [pieces](Shard::pieces) that each have one floor and one promise, and
+    /// returns `true` if `test` accepts any of them.
     pub fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
         self.lock_parts(range)
             .any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
@@ -265,7 +271,7 @@ pub struct Shard {
     pub droppable: u64,
     /// The number of droppable entries that are expired values.
     expired: u64,
-    /// The number of hidden keys and of entries with a lineage.
+    /// The number of entries that updates have written: hidden keys, and entries with a lineage.
     pub updated: u64,
     /// The number of intents and transaction records.
     pub unfinished: u64,
@@ -273,6 +279,7 @@ pub struct Shard {
     records: u64,
     /// The sum of [`digest_of`] over the entries that are not droppable.
     sum: u64,
+    /// The bytes of the entries' records in each WAL segment.
     pub usage: UsageBySegment,
     /// The floors that repair has raised. They go to the range's next owner.
     pub floors: Floors,
@@ -350,19 +357,21 @@ impl Shard {
     /// Removes the entries in `range` up to the version `upto`, and returns them in arbitrary
     /// order.
     ///
-    /// `Version::MAX` means that the node loses the range, so its floors and promises are reset
-    /// too. Any other version clears the range and becomes a permanent floor.
+    /// The arguments select one of three cases:
     ///
-    /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the
-    /// key's ballot stays.
+    /// - `upto` is below `Version::MAX`: the data is deleted, and `upto` becomes a permanent floor.
+    /// - `Version::MAX`: the node loses the range, so its floors and promises are reset too.
+    /// - `Version::MAX` on a single token: likewise, but the node only drops one key from a range
+    ///   that it keeps, so the key's ballot stays.
     pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
         let mut discarded = self.collect(range, |slot| slot.version <= upto);
-        // Backwards, so that a removal moves only an entry that stays.
+        // A removal moves the map's last entry into the gap. Going backwards, that is never an
+        // entry that is about to be removed too.
         for (key, _) in discarded.iter().rev() {
             self.remove(key);
         }
 
-        // No entry is left that these changes could make droppable, so the counts stay right.
+        // Changing the floors needs no recount, because every entry that they affect is gone.
         if upto < Version::MAX {
             self.cleared.raise(range, upto);
             return discarded;
@@ -370,7 +379,8 @@ impl Shard {
         self.floors.forget(range);
         self.promised.forget(range);
 
-        // Reinsert ballots to recount them, because the old floor may have made them droppable.
+        // Put the ballot back. It was removed so that it is counted anew, because it may have been
+        // droppable under the old floor.
         if range.first == range.last {
             for (key, slot) in discarded.extract_if(.., |(key, _)| key.is_ballot()) {
                 self.insert(&key, slot);
@@ -399,8 +409,8 @@ impl Shard {
         self.floor(token).max(self.promised.at(token))
     }
 
-    /// Splits `range` wherever its floor or its promise changes. Here a promise may be below the
-    /// floor.
+    /// Splits `range` wherever its floor or its promise changes. Unlike in [`Shard::range_floors`],
+    /// a promise may be below the floor.
     pub fn pieces(&self, range: TokenRange) -> impl Iterator<Item = RangeFloor> {
         self.promised.pieces(range).flat_map(|(piece, promised)| {
             self.floors.pieces(piece).map(move |(range, floor)| RangeFloor {

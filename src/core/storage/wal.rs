@@ -3,7 +3,8 @@
 //!
 //! As in Bitcask, the WAL is also the data file: reads fetch values from it ([`lookup`]). It is
 //! split into *segment* files, each named after its first sequence number. Only the last segment
-//! takes appends; [`compaction`] rewrites older ones without their obsolete records.
+//! takes appends; [`compaction`] rewrites older ones without their obsolete records. In memory, a
+//! segment is identified by its *ordinal*, a number that ascends in WAL order.
 //!
 //! # Record layout
 //! A segment has a 64-byte header, followed by records. Integers are little-endian; [`record`] has
@@ -155,7 +156,7 @@ impl Wal {
                 batch: StagedBatch::default(),
                 segment,
                 last_sequence,
-                is_full: false,
+                must_roll: false,
             }),
             writer: Mutex::new(WalWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
@@ -177,18 +178,19 @@ impl Wal {
             return Err(StorageError::RecordTooLarge { len, max: MAX_RECORD_BYTES });
         }
 
-        let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
+        let Staging { batch, segment, last_sequence, must_roll } = &mut *lock(&self.staging);
         let max_bytes = self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
         let fits = segment.bytes.saturating_add(len as u32) <= max_bytes;
-        // Never roll an empty segment: its successor would have the same first sequence number, and
-        // so the same name.
+        // Roll over to a new segment if necessary, but never from an empty one: its successor would
+        // have the same first sequence number, and so the same name.
         let has_records = segment.bytes > HEADER_BYTES as u32;
-        if has_records && (*is_full || !fits) {
+        if has_records && (*must_roll || !fits) {
             let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
+            // The low bits of an ordinal are left for compaction.
             let next_ordinal = segment.ordinal + (1 << GENERATION_BITS);
             *segment = Segment::new(&self.identity.directory, next_ordinal, header);
-            *is_full = false;
-            batch.rolls.push((batch.bytes.len(), segment.clone()));
+            *must_roll = false;
+            batch.rolls.push(Roll { at: batch.bytes.len(), next: segment.clone() });
         }
 
         *last_sequence += 1;
@@ -269,14 +271,14 @@ impl Wal {
         // If several threads find the fsync due, only the one that wins the compare-exchange runs
         // it.
         match self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire) {
-            Ok(_) => self.end_interval(),
+            Ok(_) => self.periodic_sync(),
             Err(_) => self.check(),
         }
     }
 
     /// Fsyncs the written records under [`SyncPolicy::Interval`], without blocking appends or
     /// commits.
-    pub(crate) fn end_interval(&self) -> Result<(), StorageError> {
+    pub(crate) fn periodic_sync(&self) -> Result<(), StorageError> {
         if self.options.sync != SyncPolicy::Interval {
             return self.check();
         }
@@ -315,10 +317,10 @@ impl Wal {
 
         // A batch may span segments. Each one is finished before the next is created.
         let mut start = 0;
-        for (roll_at, next) in batch.rolls {
-            self.write_bytes(end, &batch.bytes[start..roll_at], next.header.previous_last)?;
+        for Roll { at, next } in batch.rolls {
+            self.write_bytes(end, &batch.bytes[start..at], next.header.previous_last)?;
             self.roll(end, next)?;
-            start = roll_at;
+            start = at;
         }
         self.write_bytes(end, &batch.bytes[start..], last_sequence)?;
 
@@ -372,8 +374,8 @@ impl Wal {
         end.segment = next;
         lock(&self.segments).insert(&end.segment, &end.file);
 
-        // Write the marker last: if it named a segment that a crash lost, recovery would reject the
-        // WAL.
+        // A marker file names the newest segment, so that recovery notices if it is missing. Write
+        // it last: if it named a segment that a crash lost, recovery would reject the WAL.
         let newest = end.segment.header.first_sequence;
         files::mark_newest(&*self.disk, &self.identity.directory, newest, &[previous])
             .map_err(|error| self.fail(error))
@@ -396,7 +398,7 @@ impl Wal {
 
     /// Makes the next record begin a new segment, however small the current one is.
     pub(crate) fn close_segment(&self) {
-        lock(&self.staging).is_full = true;
+        lock(&self.staging).must_roll = true;
     }
 
     /// Sets the policy for later commits. Call [`Wal::sync`] first, or earlier commits keep only
@@ -406,7 +408,7 @@ impl Wal {
     }
 
     /// Returns `true` if the record at `at` is not committed yet, so a response that depends on it
-    /// must wait.
+    /// must wait. Under [`SyncPolicy::Always`] that includes a written record until its fsync.
     pub fn is_staged(&self, at: Location) -> bool {
         self.committed() < WalPosition::from(at)
     }
@@ -429,8 +431,8 @@ impl Wal {
         self.fail(StorageError::writing(name, error))
     }
 
-    /// Like [`Wal::stop`], for a failed fsync. Leaves a marker so that recovery treats a torn write
-    /// as data loss.
+    /// Like [`Wal::stop`], for a failed fsync. Leaves a marker file, so that recovery treats a torn
+    /// write as data loss.
     pub(crate) fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
         // Write the marker first, because the process may exit as soon as another thread sees the
         // failure.
@@ -511,9 +513,9 @@ pub struct WalIdentity {
 
 /// The location of a record. Locations sort in WAL order.
 ///
-/// A compacted segment gets a new ordinal that sorts in place of its first input. A stale location
-/// therefore never points into the new file: reading it fails with
-/// [`StorageError::SegmentReplaced`].
+/// The output of a compaction gets a new ordinal, which sorts in place of the first segment that it
+/// replaces. A location from before the compaction therefore never points into the new file:
+/// reading it fails with [`StorageError::SegmentReplaced`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Location {
     /// The segment's ordinal, which is valid only in this process.
@@ -576,15 +578,22 @@ struct Staging {
     segment: Segment,
     last_sequence: u64,
     /// If `true`, the next record begins a new segment.
-    is_full: bool,
+    must_roll: bool,
 }
 
 /// The bytes of the next write.
 #[derive(Debug, Default)]
 struct StagedBatch {
     bytes: Vec<u8>,
-    /// New segments, each with the index in `bytes` at which it begins.
-    rolls: Vec<(usize, Segment)>,
+    rolls: Vec<Roll>,
+}
+
+/// A rollover to a new segment within a [`StagedBatch`].
+#[derive(Debug)]
+struct Roll {
+    /// The index in the batch's bytes at which the records of `next` begin.
+    at: usize,
+    next: Segment,
 }
 
 /// The state of the write path. Only the thread that holds its lock appends to the open segment.

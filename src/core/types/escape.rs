@@ -10,6 +10,7 @@ use std::fmt::Write;
 /// Returns `true` if `c` must be escaped before it reaches a terminal.
 pub fn is_unsafe(c: char) -> bool {
     c.is_control()
+        // Invisible characters, line and paragraph separators, and marks of text direction.
         || matches!(c,
             '\u{00ad}' | '\u{061c}' | '\u{180e}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
             | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fff9}'..='\u{fffb}'
@@ -28,7 +29,7 @@ pub fn escaped(bytes: &[u8]) -> String {
 
 /// Like [`escaped`], but borrows text that needs no escaping.
 pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
-    match plain_text(bytes, false) {
+    match plain_text(bytes, &[]) {
         Some(text) => text.into(),
         None => escape(bytes, &[]).into(),
     }
@@ -36,7 +37,7 @@ pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
 
 /// Like [`escaped`], but keeps newlines.
 pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
-    match plain_text(bytes, true) {
+    match plain_text(bytes, &['\n']) {
         Some(text) => text.into(),
         None => {
             let lines: Vec<_> = bytes.split(|byte| *byte == b'\n').map(escaped).collect();
@@ -49,7 +50,7 @@ pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
 /// them.
 pub fn word(bytes: &[u8]) -> String {
     let is_special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ';');
-    let Some(text) = plain_text(bytes, false) else { return quoted(bytes) };
+    let Some(text) = plain_text(bytes, &[]) else { return quoted(bytes) };
     let needs_quotes = text.is_empty() || text.starts_with(['#', '-']) || text.contains(is_special);
     if needs_quotes { quoted(bytes) } else { text.to_owned() }
 }
@@ -88,16 +89,15 @@ pub fn json(json: &str) -> String {
     text
 }
 
-/// Returns `bytes` as text if they need no escape. Most do not, and a copy is ten times as fast as
-/// [`escape`].
-fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
+/// Returns `bytes` as text if they have no unsafe character, except for `allowed` ones. That is the
+/// usual case, and a copy is ten times as fast as [`escape`].
+fn plain_text<'a>(bytes: &'a [u8], allowed: &[char]) -> Option<&'a str> {
     let text = str::from_utf8(bytes).ok()?;
     let mut rest = text;
     while let Some(at) = skip_printable_ascii(rest.as_bytes()) {
         // Only a character outside printable ASCII needs a closer look.
         let c = rest[at..].chars().next()?;
-        let is_allowed_line_end = allows_line_ends && c == '\n';
-        if is_unsafe(c) && !is_allowed_line_end {
+        if is_unsafe(c) && !allowed.contains(&c) {
             return None;
         }
         rest = &rest[at + c.len_utf8()..];
@@ -152,8 +152,8 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
 /// The maximum number of input characters that a message quotes. Every node name fits.
 const MAX_SHOWN: usize = 64;
 
-/// Returns the unescaped text up to the closing `quote`, and the bytes after it, or `None` if it is
-/// not closed.
+/// Reads a quoted word, the inverse of [`quoted`]. `rest` begins after the opening `quote`. Returns
+/// the unescaped word and the bytes after the closing quote, or `None` if there is none.
 ///
 /// Inside single quotes the only escape is `\'`.
 pub fn unquote(quote: u8, mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
@@ -191,8 +191,8 @@ fn unescape(byte: u8) -> u8 {
         b'n' => b'\n',
         b'r' => b'\r',
         b't' => b'\t',
-        b'b' => 8,
-        b'a' => 7,
+        b'b' => 8, // Backspace.
+        b'a' => 7, // Bell.
         other => other,
     }
 }

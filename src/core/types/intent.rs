@@ -1,4 +1,5 @@
-//! The id of a transaction, and the intent that it leaves in an entry.
+//! The id of a [transaction](crate::protocol::transaction), and the intent that it leaves in an
+//! entry.
 
 use std::fmt;
 
@@ -12,7 +13,7 @@ use super::{Time, Token, Value, Version, deserialize_value, serialize_value};
 pub struct TransactionId {
     /// A version that the coordinator reserved for this attempt.
     pub version: Version,
-    /// The token of the transaction record.
+    /// The token of the transaction's *record*: the hidden key that says whether it has committed.
     pub token: Token,
 }
 
@@ -20,7 +21,8 @@ impl TransactionId {
     /// Returns an id whose record is so close to the token `near` that both almost always have the
     /// same replicas. The transaction then involves only the replicas of its keys.
     pub fn new(version: Version, near: Token) -> TransactionId {
-        // The tokens must differ, because a repair may discard all entries of one token.
+        // Flip some of the low 32 bits of `near`. The last bit always flips: the record must not
+        // share a token with the key, because a repair may discard all entries of one token.
         let offset = (xxh3_64(version.to_string().as_bytes()) >> 32) | 1;
         TransactionId { version, token: Token(near.0 ^ offset) }
     }

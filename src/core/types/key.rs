@@ -67,7 +67,7 @@ impl Key {
     /// Returns the key with this [kind](Key::kind) and these bytes, or `None` if they are invalid.
     pub(crate) fn decode(kind: u8, bytes: &[u8]) -> Option<Key> {
         let key = match kind & !BALLOT {
-            0 => Key::new(bytes).ok()?,
+            CLIENT => Key::new(bytes).ok()?,
             RECORD => {
                 let key = Key::record(TransactionId::parse(bytes)?);
                 // Other spellings of the id, such as one with leading zeros, are invalid.
@@ -91,7 +91,7 @@ impl Key {
     /// Returns `true` for a ballot or a record.
     #[inline]
     pub fn is_hidden(&self) -> bool {
-        self.kind() != 0
+        self.kind() != CLIENT
     }
 
     /// Returns `true` for a transaction record or its ballot.
@@ -171,7 +171,7 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
 }
 
 /// The bytes of a key. Client keys that fit are always `Short` and zero-padded, so the derived
-/// equality is correct.
+/// equality is correct. Hidden keys are always `Long`, because only that has room for the kind.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
@@ -182,7 +182,7 @@ impl KeyBytes {
     #[inline]
     fn new(bytes: &[u8]) -> KeyBytes {
         if bytes.len() > SHORT_LEN {
-            return KeyBytes::Long { kind: 0, bytes: bytes.into() };
+            return KeyBytes::Long { kind: CLIENT, bytes: bytes.into() };
         }
         let mut buffer = [0; SHORT_LEN];
         buffer[..bytes.len()].copy_from_slice(bytes);
@@ -199,7 +199,7 @@ impl KeyBytes {
 
     #[inline]
     fn kind(&self) -> u8 {
-        if let KeyBytes::Long { kind, .. } = self { *kind } else { 0 }
+        if let KeyBytes::Long { kind, .. } = self { *kind } else { CLIENT }
     }
 }
 
@@ -224,7 +224,8 @@ impl fmt::Debug for KeyBytes {
     }
 }
 
-/// The bits of a key's kind.
+/// The [kinds](Key::kind) of keys. `BALLOT` is a bit that is added to either of the other two.
+const CLIENT: u8 = 0;
 const BALLOT: u8 = 1;
 const RECORD: u8 = 2;
 

@@ -1,5 +1,9 @@
 //! Multi-key transactions: the client's request, and the intent changes that carry it out.
 //!
+//! A transaction on several keys first places an [`Intent`], a pending write, on each key that it
+//! writes. Its *record*, a hidden key, says whether it has committed. The intents are then resolved
+//! accordingly.
+//!
 //! The protocol is in [`protocol::transaction`](crate::protocol::transaction).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,8 +166,8 @@ impl TransactionDraft {
         self.transaction.writes.contains_key(key) || self.seen.contains_key(key)
     }
 
-    /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the
-    /// value read.
+    /// Returns the value and expiry of a [known](TransactionDraft::knows) key: the buffered write,
+    /// or else what was read. A key without a value is returned as [`KeyWrite::DELETE`].
     pub fn get(&self, key: &Key) -> KeyWrite {
         if let Some(write) = self.transaction.writes.get(key) {
             return write.clone();
@@ -191,6 +195,7 @@ impl TransactionDraft {
         };
         let entry = Entry::new(old.value.clone(), version, None);
 
+        // `entry` never expires, so the time does not matter. The new expiry is chosen below.
         let (value, _) = change.apply(Some(&entry), Time(0), None)?;
         if matches!(change, KeyChange::Increment(_)) && old.value.is_some() {
             return Ok(KeyWrite { value, expiry: old.expiry });
@@ -235,11 +240,13 @@ pub enum IntentChange {
 }
 
 impl IntentChange {
-    /// Returns the entry that follows `old` at `version`, or `None` if nothing changes. Only a new
-    /// value gets a new id.
+    /// Returns the entry that follows `old` at `version`, or `None` if nothing changes.
+    ///
+    /// Only a commit counts as a write in the key's [`Lineage`]. Placing or removing an intent
+    /// keeps the entry's [id](Entry::id), which is the version that conditions compare with.
     pub(crate) fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
-        let intent = match self {
+        let new_intent = match self {
             IntentChange::Place(_) if old.intent().is_some() => return None,
             IntentChange::Place(intent) => Some(intent.clone()),
             IntentChange::Resolve { transaction, is_committed } => {
@@ -259,7 +266,7 @@ impl IntentChange {
                 None
             }
         };
-        Some(Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() })
+        Some(Entry { version, lineage: Some(lineage.with_intent(new_intent)), ..old.clone() })
     }
 }
 

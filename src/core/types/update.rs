@@ -81,11 +81,11 @@ impl KeyChange {
         expires: Option<Time>,
     ) -> Result<(Option<Value>, Option<Time>), Unchanged> {
         // A deleted or expired key counts as missing.
-        let found = old.and_then(|old| Some((old.visible(now)?, old)));
+        let visible = old.and_then(|old| Some((old.visible(now)?, old)));
 
         match self {
             KeyChange::Write { value, condition } => {
-                let found = found.map(|(value, old)| (value.clone(), old.id()));
+                let found = visible.map(|(value, old)| (value.clone(), old.id()));
                 if !condition.holds(found.as_ref()) {
                     return Err(Unchanged::Condition(found));
                 }
@@ -94,14 +94,14 @@ impl KeyChange {
                 Ok((value.clone(), expires))
             }
             &KeyChange::Increment(by) => {
-                let number = match found {
+                let number = match visible {
                     Some((value, _)) => parse_integer(value).ok_or(Unchanged::NotANumber)?,
                     None => 0,
                 };
                 let sum = number.checked_add(by).ok_or(Unchanged::Overflow { number, by })?;
 
                 // An increment keeps the key's expiry.
-                let expires = found.and_then(|(_, old)| old.expires);
+                let expires = visible.and_then(|(_, old)| old.expires);
                 Ok((Some(sum.to_string().as_bytes().into()), expires))
             }
         }
@@ -110,11 +110,12 @@ impl KeyChange {
 
 /// A key's recent history: the ids of its last 1 to [`Lineage::MAX_LEN`] writes, newest first.
 ///
-/// The *id* of a write is the version at which it was first sent. An update may store the same
-/// write again at a higher version, and a coordinator that retries learns from the ids whether its
-/// own write has taken effect.
+/// The *id* of a write is the version at which it was first sent. A later update may store the same
+/// write again at a higher version, but the id stays. So a coordinator that retries an update looks
+/// for its write's id here, to learn whether the earlier attempt has taken effect.
 ///
-/// The lineage also holds any pending [`Intent`], which saves a field in plain entries.
+/// The lineage also holds the [`Intent`], the pending write of a transaction. Most entries have
+/// neither, and so need only one empty field.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "LineageParts")]
 pub struct Lineage(Arc<LineageParts>);
@@ -127,8 +128,8 @@ impl Lineage {
     /// took effect.
     pub(crate) const MAX_LEN: usize = 8;
 
-    /// Returns the lineage of an entry that a plain put has written, or of a missing key with this
-    /// floor.
+    /// Returns a lineage with a single id: the version of a plain put or, for a missing key, its
+    /// [floor](super::RangeFloor).
     pub(crate) fn new(id: Version) -> Lineage {
         Lineage(Arc::new((vec![id], None)))
     }

@@ -1,4 +1,13 @@
 //! Implements the backend traits, as far as the store and kvsim's permissions allow.
+//!
+//! The permissions depend on who has started the cluster:
+//!
+//! - *Local*: this process has, so it may also add, restart and break nodes.
+//! - *Operator*: the user has started kvsim nodes. This process may remove nodes, repair and clear.
+//! - *Guest*: the cluster is an external etcd, Valkey or Redis. This process may not administer it.
+//!
+//! `own_nodes` returns a client with more operations if the store is kvsim itself, whoever has
+//! started it.
 
 use std::sync::Arc;
 
@@ -44,7 +53,7 @@ impl Backend for EngineCluster {
         Ok(reply)
     }
 
-    /// Skips the session's scratch keys, and keys that are invalid in kvsim.
+    /// Skips the temporary keys under the session's prefix, and keys that are invalid in kvsim.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut scanned = self.client.scan("")?;
         let is_scratch =
@@ -102,7 +111,8 @@ impl Administration for EngineCluster {
                     Some(client) => client.clear(),
                     None => self.delete_all("").map(AdminResult::Cleared),
                 };
-                // Reset even on error, because the deletes were not recorded.
+                // The deletes are not in the history, so start a new one, even if only some of them
+                // have succeeded.
                 self.history.recorder().restart();
                 cleared
             }
@@ -172,9 +182,12 @@ impl Servers for EngineCluster {
     }
 
     fn start_clients(&mut self, mut options: ClientsOptions) -> Result<ClientsOptions, Error> {
-        // Probes write extra keys, which neither a guest nor a YCSB workload may do.
-        options.has_probes = !self.is_guest() && options.ycsb.is_none() && options.reads < 1.0;
-        let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
+        // Probes are writes whose loss no later write can hide. They use extra keys, which neither
+        // a guest nor a YCSB workload may do.
+        let has_writes = options.reads < 1.0;
+        options.has_probes = has_writes && !self.is_guest() && options.ycsb.is_none();
+        let max_requests = u64::MAX;
+        let plan = self.plan(options, Arc::clone(&self.history), "", max_requests)?;
         self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
         Ok(options)
     }

@@ -1,4 +1,8 @@
-//! The batches of `load`, `fill` and `dump`, with protection against overwriting existing values.
+//! Sends the batches of `load`, `fill` and `dump`.
+//!
+//! On an external etcd, Valkey or Redis cluster, kvsim is a *guest*, and protects the existing
+//! values according to the [`PutMode`]. `fill` writes under the session's prefix, and `load` does
+//! not replace values unless it is told to.
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::{Error, KeyRequest, OpReport};
@@ -49,7 +53,7 @@ impl EngineCluster {
             && matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(key))
     }
 
-    /// Lets later puts replace a key that a put has just created.
+    /// Remembers that a put has created `key`, so that a later line of the `load` may replace it.
     fn note_created(&mut self, key: &Key, report: &OpReport) {
         if self.must_keep(key)
             && let PutMode::KeepExisting { created } = &mut self.put_mode

@@ -1,4 +1,11 @@
-//! Connects a session to an external cluster.
+//! Connects a session to an external cluster (`--connect URL`).
+//!
+//! On kvsim's own nodes the session is the operator. On etcd, Valkey or Redis it is a *guest*,
+//! because other programs may use the store too. A guest keeps its generated keys under a random
+//! prefix, removes them at the end, and stays within a space quota ([`Room`]).
+//!
+//! A member is *named* if its address is in the URL, and so is trusted. The session discovers the
+//! other members from the named ones.
 
 use std::sync::Arc;
 
@@ -15,8 +22,8 @@ use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
 
 impl EngineCluster {
-    /// Connects to a running cluster and discovers its nodes. `login` is used if the URL has no
-    /// credentials.
+    /// Connects to a running cluster and discovers its nodes. `login` is the user and the password
+    /// to use where the URL has none.
     pub fn connect(
         url: &EngineUrl,
         login: (Option<String>, Option<String>),
@@ -29,7 +36,8 @@ impl EngineCluster {
         let (default_user, default_password) = login;
         let user = url.user.clone().or(default_user);
         let mut password = url.password.clone().or(default_password);
-        // A user may need no password. Without a login, the requests would run as the default user.
+        // A user may need no password. Log in with an empty one, because without a login the
+        // requests would run as the default user.
         if user.is_some() && password.is_none() {
             password = Some(String::new());
         }
@@ -42,7 +50,7 @@ impl EngineCluster {
         };
         let mut cluster = EngineCluster::new(url.kind, access, settings)?;
 
-        // At least one address of the URL must answer.
+        // Ask each address of the URL for its view of the members. At least one must answer.
         let mut views = Vec::new();
         let mut failures = Vec::new();
         for address in &url.addresses {
@@ -57,12 +65,13 @@ impl EngineCluster {
         };
 
         let mut members = merged_members(&views)?;
-        // Trust unreachable members listed in the URL too: they may be needed later.
+        // A member whose address in the URL did not answer is named too: it may be needed later.
         for (address, _) in failures {
             if let Some(member) = members.iter_mut().find(|member| member.address == *address) {
                 member.is_named = true;
             }
         }
+        // Put the named members first.
         members.sort_by_key(|member| !member.is_named);
         *locked(&cluster.access.endpoints) = members;
 
@@ -76,8 +85,8 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    /// Fetches the view at a URL address. Retries while a new replica does not know its primary's
-    /// id.
+    /// Fetches the view at a URL address. A new Valkey or Redis replica fails with `NoLeader` until
+    /// it has synchronized with its primary, so that error is retried for a while.
     fn first_view(&mut self, address: &str) -> Result<NodeView, Error> {
         let clock = MonotonicClock::start();
         loop {
@@ -95,7 +104,7 @@ impl EngineCluster {
 
     /// Returns a one-time notice about where requests go, if the URL turned out to point to a
     /// replica.
-    pub(crate) fn take_detour(&mut self) -> Option<String> {
+    pub(crate) fn take_redirect_notice(&mut self) -> Option<String> {
         let notice = locked(&self.access.redirect_notice).clone();
         if self.url.is_none() || notice == self.last_redirect_notice {
             return None;
@@ -104,13 +113,14 @@ impl EngineCluster {
         notice
     }
 
-    /// Returns a permit for a workload, or E124 if it exceeds the quota. Local clusters need no
-    /// permit.
+    /// Returns a permit for a workload, or E124 if it exceeds the quota. Returns `None` if there is
+    /// no quota, because the session is not a guest.
     pub(crate) fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
         self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
 
-    /// Must be called before the first write under the session's prefix.
+    /// Makes sure that a guest's keys can be removed at the end. Must be called before the first
+    /// write under the session's prefix.
     pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
         let Some(url) = &self.url else { return Ok(()) };
         if self.is_prefix_used {
@@ -134,6 +144,8 @@ impl EngineCluster {
         }
 
         self.is_prefix_used = true;
+
+        // Start a shell that runs kvsim with `--remove-prefix` if this process is killed.
         let timeout = format!("{}us", self.access.timeout.as_micros());
         let arguments =
             ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
@@ -145,7 +157,8 @@ impl EngineCluster {
     }
 }
 
-/// Returns the first view's members, preferring their addresses from the URL.
+/// Returns the first view's members. If another view has a member under an address from the URL,
+/// that address replaces a discovered one. Fails if the first view lacks that member.
 fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     let Some((first, others)) = views.split_first() else { return Ok(Vec::new()) };
     let mut members = first.members.clone();

@@ -1,4 +1,7 @@
 //! Operations that only kvsim nodes support, whether local or external.
+//!
+//! *Own* nodes run kvsim, and not etcd, Valkey or Redis. They are *local* if this session has
+//! started them. Otherwise the session is their *operator*.
 
 use kvsim_core::types::Duration;
 use kvsim_core::types::clock::time::MonotonicClock;
@@ -58,7 +61,8 @@ impl EngineCluster {
         Ok(client)
     }
 
-    /// Reports the join of the node `name`, after the cluster has settled.
+    /// Reports the join of the node `name`, after the cluster has settled. `baseline` has the
+    /// members and the keys before the join. Without it, the report does not count the moved keys.
     pub(super) fn report_own_join(
         &mut self,
         name: &str,
@@ -67,7 +71,8 @@ impl EngineCluster {
     ) -> Result<AdminResult, Error> {
         let retry = self.retry.clone();
         let client = self.own_cluster("addnode")?;
-        // The nodes adopt the new ring shortly before their leader ends the change.
+        // The nodes adopt the new ring shortly before their leader ends the change. Only then does
+        // the leader report the `pairs`: the transfers from one node to another.
         let pairs = retry.until(|| match client.join_status(name) {
             Some(join) if join.pairs.is_none() => Err(error(
                 ErrorCode::Unavailable,
@@ -79,12 +84,13 @@ impl EngineCluster {
         let names = vec![name.to_owned()];
         Ok(AdminResult::Added(match pairs {
             Ok(Some(pairs)) => client.change_report(names, baseline, pairs, took),
-            // The node has joined, but no leader has seen all of the transfers.
+            // The node has joined, but its leader has died or stepped down, or the wait has ended.
+            // So the transfers are unknown.
             Ok(None) | Err(_) => client.change_report(names, None, Vec::new(), took),
         }))
     }
 
-    /// Removes a node that kvsim has started.
+    /// Removes a node that kvsim has started, by force if it `is_down`.
     pub(super) fn remove_own_process(
         &mut self,
         name: &str,
@@ -95,7 +101,8 @@ impl EngineCluster {
         let client = self.own_cluster("removenode")?;
         client.refresh_now();
         // A failed join or an interrupted removal leaves a process outside the ring.
-        if client.nodes().iter().all(|member| member != name) {
+        let is_member = client.nodes().iter().any(|member| member == name);
+        if !is_member {
             self.discard(&names)?;
             let client = self.own_cluster("removenode")?;
             let report = client.change_report(names, None, Vec::new(), clock.elapsed());
@@ -114,7 +121,8 @@ impl EngineCluster {
         names: Vec<String>,
         force: bool,
     ) -> Result<AdminResult, Error> {
-        // Check first, so that an unsupported command is not recorded as a fault.
+        // The history records the ring change as a fault. Check first that the command is
+        // supported, so that a refused one records nothing.
         self.own_cluster("removenode")?;
         self.note_faults(true);
         let removed = self.own_cluster("removenode")?.remove(names.clone(), force)?;

@@ -1,4 +1,7 @@
-//! Batches: one transaction for all keys, plus one request per lease.
+//! Sends a batch of gets or writes as one etcd transaction.
+//!
+//! In etcd a key gets its TTL from a *lease*. Granting or reading a lease takes a call of its own,
+//! so the puts of a batch that have the same TTL share one.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +15,11 @@ use super::{EtcdClient, NO_LEASE, lease_seconds, with_ttl};
 use crate::engine::adapter::{Answer, BatchResults, Request};
 
 /// Implements [`Client::call_batch`](crate::engine::adapter::Client::call_batch).
+/// A result of `None` tells the caller that the request had no effect, and must be sent on its own.
 pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResults {
     let Some(first) = requests.first() else { return Vec::new() };
     let mut leases = BTreeMap::new();
+    // All requests have the same `via` node and level, and either all are writes or none is.
     let result = match client.prove_via(first) {
         Ok(()) if first.is_write() => write(client, requests, &mut leases),
         Ok(()) => read(client, requests).map(Some),
@@ -26,14 +31,15 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
             .zip(requests)
             .map(|(answer, request)| Some(Ok(answer.into_report(request))))
             .collect(),
+        // The writes may have taken effect, so they must not be sent again.
         Err(error) if error.is_indeterminate() => {
             requests.iter().map(|_| Some(Err(error.clone()))).collect()
         }
-        // A key exists, access is denied, or the transaction is too large. Nothing was written, so
-        // revoking the leases deletes no key.
+        // Nothing was written: for example, a key that must be absent exists, or the transaction is
+        // too large. So revoking the leases deletes no key.
         Ok(None) | Err(_) => {
             for lease in leases.into_values() {
-                // The rest expire anyway, and each attempt could take a whole timeout.
+                // Stop at a failure: each further attempt could time out, and leases expire anyway.
                 if client.send::<Ignored>(first, &Call::RevokeLease(lease)).is_err() {
                     break;
                 }
@@ -46,8 +52,8 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
 /// Writes all keys, or returns `None` if one that must be absent exists. Adds the leases that it
 /// has granted to `leases`, by their length in seconds.
 ///
-/// One condition covers all keys. Nested transactions would allow one each, but etcd 3.4 skips
-/// their access checks.
+/// One existing key fails the whole transaction. With a nested transaction per key it would fail
+/// only its own write, but etcd 3.4 skips the access checks of nested transactions.
 fn write(
     client: &mut EtcdClient,
     requests: &[Request],
@@ -72,17 +78,18 @@ fn write(
             Some(seconds) => leases[&seconds].id,
             None => NO_LEASE,
         };
-        success.push(Step::write(key, value, lease, false));
+        let ignore_lease = false;
+        success.push(Step::write(key, value, lease, ignore_lease));
     }
 
-    let (reply, routed) = send(client, requests, &Call::Transaction { compare, success })?;
+    let (reply, base_answer) = send(client, requests, &Call::Transaction { compare, success })?;
     if !reply.succeeded {
         return Ok(None);
     }
     let answers = reply
         .responses
         .iter()
-        .map(|step| Answer { existed: step.result().deleted > 0, ..routed.clone() });
+        .map(|step| Answer { existed: step.result().deleted > 0, ..base_answer.clone() });
     Ok(Some(answers.collect()))
 }
 
@@ -93,9 +100,9 @@ fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Er
         Step::Range(Range { key: Bytes(request.key.bytes()), serializable, ..Range::default() })
     });
     let transaction = Call::Transaction { compare: Vec::new(), success: ranges.collect() };
-    let (reply, mut routed) = send(client, requests, &transaction)?;
+    let (reply, mut base_answer) = send(client, requests, &transaction)?;
     if serializable {
-        routed.needed = 1;
+        base_answer.needed = 1;
     }
 
     // Keys may share a lease, so ask for the TTL of each lease only once.
@@ -104,7 +111,7 @@ fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Er
     for (request, step) in requests.iter().zip(&reply.responses) {
         let range = step.result();
         let (value, version) = range.found().unzip();
-        let mut answer = Answer { value, version, ..routed.clone() };
+        let mut answer = Answer { value, version, ..base_answer.clone() };
         let lease = range.lease();
         if lease != NO_LEASE {
             let ttl = match ttls.entry(lease) {
@@ -118,7 +125,8 @@ fn read(client: &mut EtcdClient, requests: &[Request]) -> Result<Vec<Answer>, Er
     Ok(answers)
 }
 
-/// Sends one call for all `requests`, and records its node in each.
+/// Sends one call for all `requests`, and records in each which node it went to. Returns etcd's
+/// result, and an answer with only the fields that the requests share: replicas, acks and quorum.
 fn send(
     client: &mut EtcdClient,
     requests: &[Request],
@@ -129,6 +137,6 @@ fn send(
     for request in requests {
         request.sent_to.set(name.clone());
     }
-    let (reply, routed) = result?;
-    Ok((reply.body, routed))
+    let (reply, base_answer) = result?;
+    Ok((reply.body, base_answer))
 }

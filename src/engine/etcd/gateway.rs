@@ -1,7 +1,8 @@
-//! Requests to the JSON gateways of the members.
+//! Sends requests to etcd members through their JSON gateway, the HTTP form of etcd's gRPC API.
 //!
-//! The password is sent only to explicitly named members. Other members get the auth token, and
-//! only after reporting the expected cluster and member ids.
+//! The password is sent only to *named* members: those that are in the URL, or that kvsim has
+//! started. The address of a discovered member may lead to another server, so such a member gets
+//! only the auth token, and only after reporting the expected cluster and member ids.
 
 use std::sync::Arc;
 
@@ -56,10 +57,11 @@ impl Gateway {
         }
 
         let login = Call::LogIn { name: self.access.user.as_deref().unwrap_or("root"), password };
-        // Only a named member may see the password.
+        // Only a named member may see the password. If `node` is not one, `PreferredNode` tries the
+        // named members, starting with the first.
         let via = if node.is_named { Some(node) } else { None };
-        let reply: Reply<Login> =
-            PreferredNode(0).send(&self.access, via, |node| self.send(node, &login, None))?;
+        let reply: Reply<Login> = PreferredNode { index: 0 }
+            .send(&self.access, via, |node| self.send(node, &login, None))?;
         self.token = Some(reply.body.token);
         self.send(node, call, self.token.as_deref())
     }
@@ -82,7 +84,8 @@ impl Gateway {
 
     /// Returns the text of a member's metrics. They need no login.
     pub fn metrics(&self, node: &Endpoint) -> Result<String, Error> {
-        let to_error = |failure| no_response(node, &failure, false);
+        let is_write = false;
+        let to_error = |failure| no_response(node, &failure, is_write);
         let response = self
             .agent
             .get(format!("{}{}/metrics", self.scheme(), node.address))
@@ -103,6 +106,7 @@ impl Gateway {
                 Ok(())
             }
             Err(error) if error.code() != ErrorCode::AccessDenied => Err(error),
+            // The server has other ids, or does not reveal them without a login.
             _ => Err(unproven(node)),
         }
     }
@@ -138,8 +142,8 @@ fn error_of(node: &Endpoint, call: &Call, reply: &[u8]) -> Error {
     let failure: Failure = serde_json::from_slice(reply).unwrap_or_default();
     let why = failure.message.as_deref().unwrap_or("not a valid etcd response");
 
-    // Only these gRPC codes rule out an effect. Even "database space exceeded" may follow a stored
-    // write.
+    // Only the three gRPC codes below prove that the request had no effect. After any other error,
+    // even "database space exceeded", a write may have been stored.
     match failure.code {
         Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
         Some(INVALID_ARGUMENT)

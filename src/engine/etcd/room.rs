@@ -1,7 +1,7 @@
 //! Space usage in etcd: a member's database size and its quota.
 //!
-//! Every put adds a revision, which stays until the owner compacts the store. kvsim never compacts,
-//! because that would discard the owner's old revisions too.
+//! Every put adds a revision, which stays until the store is compacted. kvsim never compacts,
+//! because on somebody else's cluster that would discard the old revisions of their keys too.
 
 use std::sync::Arc;
 
@@ -13,10 +13,12 @@ use super::reply::Status;
 use crate::engine::adapter::{Access, Endpoint, refused};
 use crate::engine::room::{Footprint, Gauge, Space};
 
-/// The overhead includes a lease, and the tombstone that removes the key again.
+/// How etcd uses space. The bytes `per_key` include a lease, and the tombstone that removes the key
+/// again.
 pub const FOOTPRINT: Footprint =
     Footprint { per_key: 256, per_client: None, keeps_revisions: true, gauge: QuotaGauge::boxed };
 
+/// Measures the database of one member against its quota.
 struct QuotaGauge {
     gateway: Gateway,
     /// The quota, cached because the metrics page is large.
@@ -39,7 +41,7 @@ impl QuotaGauge {
 impl Gauge for QuotaGauge {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
         let status: Status = self.gateway.post(node, &Call::Status {})?.body;
-        // The status has the quota since etcd 3.6.
+        // Before etcd 3.6, only the metrics page has the quota.
         let limit = match u64::try_from(status.db_size_quota) {
             Ok(0) | Err(_) => self.quota_in_metrics(node)?,
             Ok(quota) => quota,
@@ -50,7 +52,8 @@ impl Gauge for QuotaGauge {
     }
 }
 
-/// A negative quota turns the limit off. Then the disk is the limit, and its size is unknown.
+/// Returns the quota on a metrics page. Also returns `None` for a negative quota, which turns the
+/// limit off: then the disk is the limit, and its size is unknown.
 fn parse_quota(metrics: &str) -> Option<u64> {
     let quota =
         metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;

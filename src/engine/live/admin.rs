@@ -20,10 +20,10 @@ impl LiveClient {
     /// down.
     pub(crate) fn remove(&mut self, names: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        // Reject unknown names early, unless the target may be a dead joiner, which the client's
-        // ring lacks.
-        let follows_change = force && self.is_ring_changing()?;
-        if !follows_change {
+        // Reject unknown names early. But a forced removal during a ring change may name a node
+        // that died while joining, which the client's ring lacks.
+        let is_forced_during_change = force && self.is_ring_changing()?;
+        if !is_forced_during_change {
             for name in &names {
                 self.select(Some(name.as_str()))?;
             }
@@ -38,8 +38,9 @@ impl LiveClient {
             self.await_detection(&names)?;
         }
 
-        // A baseline taken during another ring change would be wrong.
-        let baseline = if follows_change { None } else { self.baseline() };
+        // List each node's keys now, to report later what has moved. During another ring change
+        // that list would be wrong.
+        let baseline = if is_forced_during_change { None } else { self.baseline() };
         let encoded: Vec<String> =
             names.iter().map(|name| percent_encoded(name.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
@@ -56,8 +57,8 @@ impl LiveClient {
         Ok(AdminResult::Removed(report))
     }
 
-    /// Waits, up to a timeout, until gossip declares the nodes `names` dead. Until then, the
-    /// leader would expect them to hand over their data.
+    /// Waits, up to a timeout, until gossip declares the nodes `names` dead and the reachable
+    /// nodes alive. Until then, the leader would expect the dead nodes to hand over their data.
     #[expect(
         clippy::disallowed_methods,
         reason = "only asking again can find out what another program knows"
@@ -66,8 +67,8 @@ impl LiveClient {
         let deadline = self.http.now() + DETECTION_TIMEOUT;
         let others = self.reachable()?;
         let is_outdated = |member: GossipMember| {
-            if member.state < MemberState::Down {
-                // A leaving node is still believed to be alive.
+            let is_believed_alive = matches!(member.state, MemberState::Up | MemberState::Suspect);
+            if is_believed_alive {
                 names.contains(&member.node)
             } else {
                 // A node that has just restarted cannot receive keys while it is believed to be
@@ -107,7 +108,8 @@ impl LiveClient {
         Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
     }
 
-    /// Deletes every key. Independent nodes are cleared one by one.
+    /// Deletes every key. If the client shards the keys over independent nodes, which form no
+    /// cluster, it clears the nodes one by one.
     pub(crate) fn clear(&mut self) -> Result<AdminResult, Error> {
         let cleared = AdminResult::Cleared(self.scan()?.found.len() as u64);
         if !self.routing.is_sharded() {

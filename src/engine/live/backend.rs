@@ -1,6 +1,7 @@
-//! Reports on live nodes.
+//! Reports on live nodes: the `kvsim node` processes that a [`LiveClient`] talks to.
 //!
-//! A report queries all nodes in parallel. A node that does not respond counts as down.
+//! A report queries all nodes in parallel. A *page* is a node's JSON response to a path such as
+//! `/status`. A node that does not respond has no page (`None`), and counts as down.
 
 use kvsim_core::error::LostMajority;
 use kvsim_core::storage::directory::node_uid;
@@ -21,7 +22,8 @@ impl LiveClient {
     pub(crate) fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut merged = self.list(None)?;
 
-        // A listing cannot tell whether a key with an intent has a value, so read those keys.
+        // A listing cannot tell whether a key with an intent (a transaction's pending write) has a
+        // value, so read those keys.
         let with_intents = std::mem::take(&mut merged.with_intents);
         merged.keys.retain(|key| !with_intents.contains(key));
         for key in with_intents {
@@ -62,7 +64,7 @@ impl Inspection for LiveClient {
         let nodes = self.node_reports()?;
         let counters = self.counters()?;
         let stored = self.stored_keys()?;
-        // The report itself names the nodes that are down.
+        // Drop the notes about unresponsive nodes, because the report itself shows them as down.
         self.notes.clear();
 
         let mut reports = Vec::new();
@@ -103,7 +105,7 @@ impl Inspection for LiveClient {
             }
         }
 
-        // Host IDs depend on the cluster id, which a down node cannot report.
+        // Host IDs depend on the cluster id, which a down node cannot report. Use another node's.
         let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let mut reports = Vec::new();
         for (node, status) in &pages {
@@ -167,8 +169,9 @@ impl Inspection for LiveClient {
             }
         }
 
-        let newest = views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
-        let leader = newest.and_then(|view| view.leader.clone());
+        let newest_view =
+            views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
+        let leader = newest_view.and_then(|view| view.leader.clone());
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
         let (agreeing, others): (Vec<_>, _) =
             views.into_iter().partition(|view| view.leader == leader);
@@ -232,7 +235,8 @@ impl LiveClient {
 
     /// Returns the counters of each node that answers.
     fn counters(&mut self) -> Result<Vec<NodeCounters>, Error> {
-        // A silent node is reported only once. The request below adds to `silent`, hence the copy.
+        // Add a note only for a node that has just stopped responding. The request below adds such
+        // nodes to `self.silent`, so copy that first.
         let was_silent = self.silent.clone();
 
         let mut counters = Vec::new();

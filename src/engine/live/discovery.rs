@@ -1,8 +1,10 @@
-//! Finds out whether the peers form one cluster or are independent nodes.
+//! Finds out whether the peers, the addresses that the client was given, form one cluster or are
+//! *independent* nodes. An independent node is a cluster of its own, so the client spreads the keys
+//! over such nodes itself, without replication.
 //!
-//! A peer that does not answer is assumed to be of the same kind as those that do. Among
-//! independent nodes it keeps its keys, because a key stored elsewhere meanwhile would disappear
-//! when the peer returns.
+//! Only the peers that answer decide which case applies. If they are independent, a silent peer
+//! still gets its share of the keys. Otherwise the client would store such a key on another node,
+//! and no longer find it once the peer is back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +54,7 @@ impl LiveClient {
         Ok(())
     }
 
-    /// Notes the peers that are silent, or outside the ring.
+    /// Adds a note for the user on each peer that is silent (has no page), or is outside the ring.
     fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<RingPage>)]) {
         let members = self.routing.nodes();
         for (peer, page) in pages {
@@ -90,7 +92,8 @@ impl LiveClient {
 
 /// Returns true if each peer is the only node of its own cluster.
 fn are_independent(answers: &[(&NodeAddr, &RingPage)]) -> bool {
-    // A node that has just been removed still reports the ring that it has left.
+    // A ring with one member is not enough: a node that has just been removed still reports the
+    // ring that it has left. So the cluster ids must differ too.
     let clusters: BTreeSet<u64> = answers.iter().map(|(_, page)| page.cluster.0).collect();
     clusters.len() == answers.len()
         && answers.iter().all(|(_, page)| page.members.len() == 1 && page.ring_change.is_none())
@@ -98,7 +101,8 @@ fn are_independent(answers: &[(&NodeAddr, &RingPage)]) -> bool {
 
 /// Fails unless all peers belong to the same cluster.
 fn check_one_cluster(answers: &[(&NodeAddr, &RingPage)]) -> Result<(), Error> {
-    // Among equals `max_by_key` returns the last, and the hint should name the first.
+    // Compare with the first peer that has the largest ring. `max_by_key` alone would pick the
+    // last.
     let largest = answers.iter().rev().max_by_key(|(_, page)| page.members.len());
     let Some((member, ring)) = largest else { return Ok(()) };
     let outsiders: Vec<NodeAddr> = answers

@@ -1,12 +1,12 @@
 //! HTTP requests from clients and nodes to a node. All use ureq, through [`NodeRequest::send`].
 //!
-//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait,
-//! whatever the node does. Closing the connection then ends the thread, and tells a slow node not
-//! to start the request.
+//! [`HttpClient`] hands each request to a worker thread, so that Ctrl-C or a timeout ends the wait,
+//! whatever the node does. The client then abandons its workers and closes their connections. That
+//! ends the threads, and tells a slow node not to start the request.
 //!
-//! Threads are otherwise reused, because spawning one per request would cost a fifth of a cluster's
-//! throughput. The handoff still costs a few percent, so workload clients, which are never
-//! interrupted, send on their own thread.
+//! Until then the workers are reused, because spawning a thread per request would cost a fifth of a
+//! cluster's throughput. The handoff still costs a few percent, so workload clients, which are
+//! never interrupted, send on their own thread.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -39,9 +39,9 @@ pub(crate) struct NodeRequest {
     /// True if the request is read-only. Only these may be retried after a node may have received
     /// them.
     pub is_repeatable: bool,
-    /// Overrides the agent's connect timeout.
+    /// Overrides the connect timeout of the ureq [`Agent`] that sends the request.
     pub connect_timeout: Option<Duration>,
-    /// Overrides the agent's timeout for each step after connecting.
+    /// Overrides the agent's timeout for each later step: sending or receiving a head or a body.
     pub step_timeout: Option<Duration>,
 }
 
@@ -60,14 +60,15 @@ impl NodeRequest {
         }
     }
 
-    /// Limits connecting to half of `wait`, so that the client knows that nothing was sent and has
-    /// time to try another node. Windows takes two seconds to refuse a connection, even on
-    /// loopback.
+    /// Limits connecting to half of `wait`. If connecting times out, the client knows that nothing
+    /// was sent, and still has time to try another node. This matters on Windows, which takes two
+    /// seconds to refuse a connection, even on loopback.
     fn connecting_within(self, wait: Duration) -> NodeRequest {
         NodeRequest { connect_timeout: Some(wait / 2), ..self }
     }
 
-    /// Sends the request for `node` to `address`, and waits for the response.
+    /// Sends the request to `address`, and waits for the response. If `node` is given, headers name
+    /// it as the intended receiver.
     pub(crate) fn send(
         &self,
         agent: &Agent,
@@ -224,6 +225,7 @@ impl HttpClient {
         self.clock.now()
     }
 
+    /// Sends one request, and waits for its response.
     pub fn send(
         &self,
         node: &NodeAddr,
@@ -279,7 +281,8 @@ impl HttpClient {
             }
         }
 
-        // Close abandoned connections first, or their requests could start after later ones.
+        // Close the connections of abandoned requests before returning. Otherwise a slow node could
+        // start such a request after the client's next one.
         if results.iter().any(Option::is_none) {
             std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
         }
@@ -308,7 +311,7 @@ type Job = Box<dyn FnOnce(&Agent) + Send>;
 
 impl Workers {
     fn new() -> Workers {
-        let config = peer_config(MAX_DURATION)
+        let config = peer_config(WORKER_STEP_TIMEOUT)
             .max_idle_connections(MAX_IDLE_CONNECTIONS)
             .max_idle_connections_per_host(MAX_BATCH);
         Workers { agent: config.build().into(), threads: Vec::new() }
@@ -398,13 +401,13 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TIMED_OUT: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
-/// The requests in a batch, and the threads that a client keeps for them. Each request takes a
-/// connection, and macOS allows a process 256 open files by default.
+/// The maximum number of requests in a batch, and of worker threads that a client keeps. Each
+/// request takes a connection, and macOS allows a process 256 open files by default.
 pub(crate) const MAX_BATCH: usize = 64;
 /// More than a batch needs, because each batch is spread differently over the nodes.
 const MAX_IDLE_CONNECTIONS: usize = 96;
-/// The timeout per request step: longer than the ring change timeout.
-const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
+/// A worker's timeout for each step of a request. It is longer than the ring change timeout.
+const WORKER_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(130);
 /// The maximum response size: enough for the largest value or a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 

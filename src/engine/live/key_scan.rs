@@ -19,7 +19,8 @@ pub struct MergedKeys {
     pub keys: Vec<Key>,
     /// The number of keys with a value in each node's table.
     pub copies: BTreeMap<String, u64>,
-    /// The keys that have an intent on any node. Only a get can tell whether they have a value.
+    /// The keys that have an intent, a transaction's pending write, on any node. Only a get can
+    /// tell whether they have a value.
     pub with_intents: BTreeSet<Key>,
 }
 
@@ -52,7 +53,8 @@ impl MergedKeys {
 }
 
 impl LiveClient {
-    /// Lists the keys of one node, or of all that answer.
+    /// Lists the keys of the node called `name`, or of all nodes if it is `None`. Fails if no node
+    /// responds, and otherwise notes the unresponsive nodes in `self.unlisted`.
     ///
     /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one
     /// timeout.
@@ -61,7 +63,8 @@ impl LiveClient {
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
         let mut failures = Vec::new();
 
-        // The nodes with more pages, each with its cursor.
+        // The nodes with more pages, each with the key after which its next page begins. The first
+        // page needs no such cursor.
         let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
             let requests = cursors.iter().map(|(node, cursor)| {

@@ -3,6 +3,10 @@
 //! [`LiveClient::route`] orders the nodes for a key, and [`LiveClient::send`] tries them in turn. A
 //! read moves on to the next node after any failure to respond. A write moves on only if it
 //! certainly had no effect, because sending it twice could overwrite another client's write.
+//!
+//! A node is *silent* if it did not respond to its last request, and *failing* if it responded with
+//! a server error. The client asks such nodes last. If the nodes form no cluster, the client
+//! *shards* the keys over them, and asks only a key's owner.
 
 mod batch;
 
@@ -31,7 +35,8 @@ impl LiveClient {
         action: &KeyAction,
         options: &RequestOptions,
     ) -> Result<OpReport, Error> {
-        // Refresh here too, for workload clients and long-running commands.
+        // A time of zero means that the ring may be stale. Refresh it at once, because this may be
+        // one of many requests of a workload or a long-running command.
         if self.refresh_at == Time(0) {
             self.refresh();
         }
@@ -152,7 +157,8 @@ impl LiveClient {
         let Some(sum) = response.parse::<WriteReply>()?.value else {
             return Err(response.malformed(BadField::missing("value")));
         };
-        let report = self.write_report(key, &node, &response, false, started)?;
+        let is_delete = false;
+        let report = self.write_report(key, &node, &response, is_delete, started)?;
         Ok(WriteReport { value: Some(sum.as_bytes().into()), ..report })
     }
 
@@ -284,8 +290,8 @@ impl LiveClient {
         })
     }
 
-    /// Asks the key's primary, then the others, until one answers. Returns that node and its
-    /// response. A node itself waits up to `timeout`.
+    /// Asks the nodes of the key's route in turn, until one answers. Returns that node and its
+    /// response. `timeout` is how long a node waits for the replicas.
     fn send(
         &mut self,
         key: &Key,
@@ -294,8 +300,9 @@ impl LiveClient {
         timeout: Duration,
     ) -> Result<(NodeAddr, NodeResponse), Error> {
         let is_write = !request.is_repeatable;
-        // This is twice the wait for one node, so that a second node can be asked after a silent
-        // one.
+        // The extra quarter lets the response of a node that has timed out arrive.
+        let full_wait = timeout + timeout / 4;
+        // This is twice the full wait, so that a second node can be asked after a silent one.
         let deadline = self.http.now() + timeout * 5 / 2;
         // The reason that each node failed, for the error if all do.
         let mut failures = Vec::new();
@@ -308,13 +315,10 @@ impl LiveClient {
                 break;
             }
 
-            // Giving up early on a node that was silent helps only if the request can go to
-            // another.
-            let wait = if request.is_repeatable && timeout == self.config.timeout {
-                self.timeout_for(&node)
-            } else {
-                timeout + timeout / 4
-            };
+            // `timeout_for` gives up early on a silent node. That suits only a read, which can go
+            // to another node, and only the usual timeout: a transaction may have a longer one.
+            let may_give_up_early = !is_write && timeout == self.config.timeout;
+            let wait = if may_give_up_early { self.timeout_for(&node) } else { full_wait };
             self.last_contact = Some(node.name.clone());
             match self.http.send(&node, request.clone(), wait.min(time_left)) {
                 Ok(response) if is_declined(&response, is_write) => {
@@ -329,7 +333,8 @@ impl LiveClient {
                 }
                 Err(failure) => {
                     failures.push(failure.describe(&node));
-                    if self.observe(&node, Some(&failure)) {
+                    let is_newly_silent = self.observe(&node, Some(&failure));
+                    if is_newly_silent {
                         newly_silent.push(match failure {
                             NoResponse::OtherNode => failure.describe(&node),
                             _ => format!("{node} did not respond"),
@@ -366,7 +371,8 @@ impl LiveClient {
     /// Records that `node` has responded, for later routing.
     fn observe_response(&mut self, node: &NodeAddr, response: &NodeResponse) {
         self.observe(node, None);
-        // The node may be cut off from the replicas, which another node still reaches.
+        // After a server error, prefer other nodes for a while. This node may be cut off from
+        // replicas that they still reach.
         if response.status >= 500 {
             self.failing.insert(node.address.clone(), self.http.now() + SILENT_FOR);
         } else {
@@ -388,8 +394,8 @@ impl LiveClient {
             return Ok(owners);
         }
 
-        // A replica serves a read below a majority itself. Take turns, or the primary would get all
-        // such reads.
+        // A replica that coordinates a read below a majority reads its own copy first. So rotate
+        // through the replicas, or the primary would serve all such reads.
         let replicas = owners.len();
         let needed = options.level.unwrap_or_default().need(replicas);
         let is_weak_read = !is_write && 2 * needed <= replicas;
@@ -403,8 +409,8 @@ impl LiveClient {
         let mut route = self.select(options.via.as_deref())?;
         let now = self.http.now();
         route.sort_by_key(|node| {
-            // A write cannot fail over from a hung node, so it avoids a silent node until another
-            // request has reached it.
+            // A read tries a silent node again after `SILENT_FOR`. A write cannot fail over from a
+            // hung node, so it avoids the node until that has answered another request.
             let is_silent = if is_write {
                 self.silent.contains_key(&node.address)
             } else {
@@ -412,6 +418,7 @@ impl LiveClient {
             };
             let failing_until = self.failing.get(&node.address).filter(|until| now < **until);
             let rank = owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
+            // `false` and `None` sort first.
             (is_silent, failing_until, rank)
         });
         Ok(route)
@@ -441,6 +448,7 @@ impl LiveClient {
             return Ok(Quorum { acks: replicas.clone(), replicas, needed: quorum.needed });
         }
 
+        // The node reports several replicas, so it is no longer independent.
         let note = format!("{node} is now in a cluster, so restart the client to use its ring");
         if !self.notes.contains(&note) {
             self.notes.push(note);

@@ -1,5 +1,6 @@
 //! The messages of our HTTP protocol. A node writes these types, and clients and other nodes read
-//! the same ones.
+//! the same ones. A *page* is the body of the response to a `GET`. In all messages, `node` is a
+//! node's name and `number` its [`NodeId`].
 //!
 //! A missing or mistyped field is an error that names the field; nothing defaults to 0. Nullable
 //! fields use `Option::deserialize`, because serde would otherwise treat a missing field as null.
@@ -132,6 +133,7 @@ pub(crate) struct GossipMember {
     pub address: Option<String>,
     #[serde(rename = "standing")]
     pub state: MemberState,
+    /// The suspicion level from the phi accrual failure detector.
     pub phi: f64,
     pub incarnation: u64,
     /// The epoch that the member last reported.
@@ -145,7 +147,8 @@ pub(crate) struct GossipMember {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct KeysPage {
     keys: Vec<ListedKey>,
-    /// The next page's cursor; null on the last page. Absent only if `next_base64` is set.
+    /// The key after which the next page begins. On the last page it is null (`Some(None)`). It is
+    /// absent (`None`) only if `next_base64` is set.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     next: Option<Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,7 +162,9 @@ struct ListedKey {
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
     version: String,
+    /// True if the key has a value that has not expired.
     value: bool,
+    /// True if the key has a transaction's pending write.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     intent: bool,
 }
@@ -312,7 +317,7 @@ impl ErrorReply {
     }
 }
 
-/// `POST /peer/join`: a request from a member or a joining node.
+/// `POST /peer/join`: any request from a member or a joining node, not only a join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rpc {
     /// The number of times it was forwarded to the leader: at most once.
@@ -325,8 +330,8 @@ pub(crate) struct Rpc {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RpcRequest {
-    /// Adds the sender to the ring. A [`JoinResponse`] is sent once a majority knows the node,
-    /// which must then listen.
+    /// Adds the sender to the ring. The sender gets a [`JoinResponse`] once a majority knows of
+    /// it, and must then listen at `address`.
     Join {
         #[serde(rename = "label")]
         name: String,
@@ -386,9 +391,13 @@ pub(crate) struct RemovalReply {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RepairReply {
     pub pairs: Vec<PairReport>,
+    /// The nodes that did not answer.
     pub left_out: Vec<String>,
+    /// The number of digests that were requested to compare the replicas.
     pub digests: u64,
+    /// The number of tombstones that may now be purged.
     pub tombstones: u64,
+    /// The number of values that a replica dropped, because they were deleted while it was away.
     pub dropped: u64,
     /// The error that `POST /repair` adds if nodes were left out.
     #[serde(flatten, skip_deserializing)]
@@ -465,7 +474,8 @@ impl BadField {
             return BadField(problem);
         }
 
-        // serde reports only the position of an invalid value, so find the preceding field name.
+        // serde reports only the line and column of an invalid value. Take the text up to there,
+        // and find the last `"name":` in it.
         let lines =
             body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
         let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
@@ -501,6 +511,7 @@ pub(crate) fn header<T>(
 }
 
 /// Encodes bytes for a text field if they are UTF-8, or else for its `_base64` counterpart.
+/// Returns the two fields in that order.
 pub(super) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match str::from_utf8(bytes) {
         Ok(text) => (Some(text.to_owned()), None),

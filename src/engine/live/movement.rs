@@ -1,12 +1,16 @@
-//! The report of a ring change on live nodes.
+//! Reports how much data a join or a removal has moved between `kvsim node` processes.
 //!
-//! The client lists the keys before the change, and the leader counts the transfers. The
-//! simulator's [`MoveTracker`] compares the two, so the metrics match the simulator's definitions.
-//! A failed count never fails the change.
+//! 1. Before the change, the client lists the members and their keys: the [`Baseline`].
+//! 2. During the change, the leader counts the keys that each donor sends to each receiver, in one
+//!    [`PairReport`] per pair of nodes.
+//! 3. [`LiveClient::change_report`] compares those transfers with the keys that had to move. It
+//!    uses the simulator's [`MoveTracker`], so the metrics have the simulator's definitions.
+//!
+//! If the keys cannot be listed, the change still succeeds, and its report has fewer numbers.
 
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::{Duration, Key, NodeId, Time};
 use kvsim_sim::api::movement::MoveTracker;
 use kvsim_sim::api::{ClusterSettings, PairReport, RingChangeReport, StoredKeys};
 
@@ -27,15 +31,15 @@ impl LiveClient {
         Some(Baseline { members: self.routing.members.clone(), stored })
     }
 
-    /// Returns the status of the join of the member `name`, unless its leader has died or stepped
-    /// down.
+    /// Returns the status of the join of the member `name`. Only the leader that ran the join has
+    /// it, so this returns `None` if that leader has died, or has stepped down during the join.
     pub(crate) fn join_status(&mut self, name: &str) -> Option<JoinStatus> {
         let number = self.routing.member(name)?.id;
         self.statuses().filter_map(|status| status.last_join).find(|join| join.number == number)
     }
 
-    /// Reports the completed change in which the nodes `names` have joined or left, and `pairs`
-    /// were transferred.
+    /// Reports the completed change in which the nodes `names` have joined or left. `pairs` are the
+    /// transfers that the leader has counted. Without a `baseline`, nothing is compared.
     pub(crate) fn change_report(
         &mut self,
         names: Vec<String>,
@@ -44,7 +48,8 @@ impl LiveClient {
         took: Duration,
     ) -> RingChangeReport {
         self.refresh_now();
-        // The node that has answered with its ring may lag behind the leader.
+        // The refreshed ring may come from a node that lags behind, so take the highest epoch that
+        // any node reports.
         let epoch = self.statuses().map(|status| status.epoch).fold(self.routing.epoch, Ord::max);
         let Some(Baseline { members: before, stored }) = baseline else {
             let notes = vec!["more copies may have moved than could be counted".to_owned()];
@@ -58,30 +63,36 @@ impl LiveClient {
             };
         };
 
-        // Another operator may have changed the ring again, so take only the nodes of this change
-        // from the current ring.
+        // Compute the members after this change from those before it. The current ring cannot serve
+        // as a whole, because another operator may have changed it again.
         let is_in_change = |member: &Member| names.iter().any(|name| **name == *member.name);
         let staying = before.iter().filter(|member| !is_in_change(member));
         let current = self.routing.members.iter();
         let joined = current.filter(|member| is_in_change(member) && !before.contains(member));
         let after: Vec<Member> = staying.chain(joined).cloned().collect();
 
+        // Predict the moves from the baseline. If the prediction is off, for example because
+        // clients wrote during the change, count again with the keys that are stored now.
         let mut tracker = MoveTracker::new(&before, &after, self.routing.replicas, &stored);
         if let Ok(current) = self.stored_keys()
             && tracker.needs_recount(&pairs, current.copies.values().sum())
         {
-            // The nodes are not listed at the same instant, so their lists cannot be compared. But
-            // a change completes only when the new replicas have their keys.
-            tracker.recount(&current, |_, _| true);
+            // Assume that each new replica holds its keys, because the change would not have
+            // completed otherwise. The listings cannot show it: each node is listed at another
+            // instant.
+            let holds_key = |_node: NodeId, _key: &Key| true;
+            tracker.recount(&current, holds_key);
         }
 
+        // The tracker reads only the members, the epoch and the replica count of this topology.
         let empty = Topology::empty(self.routing.replicas, ClusterSettings::default().vnodes);
         let topology =
             Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
-        let mut report = tracker.report(&topology, pairs, &[], took);
+        let lost_keys = [];
+        let mut report = tracker.report(&topology, pairs, &lost_keys, took);
 
-        // The leader reports counts, not keys, so it is unknown whether these transfers were
-        // needed.
+        // `between_others` counts needless transfers between nodes that neither join nor leave. The
+        // leader does not report which keys such nodes exchanged, so the count is then unknown.
         let is_between_others =
             |pair: &PairReport| !names.contains(&pair.from) && !names.contains(&pair.to);
         if report.pairs.iter().any(is_between_others) {

@@ -1,8 +1,10 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
-//! Tokens depend only on the members' names and vnode counts, so they are the same as on the
-//! nodes. When the client shards keys over independent nodes, the names come from the addresses:
-//! neither the order of the peers nor their health moves a key.
+//! The table has one of two sources:
+//! - A cluster's node lists the members in its response to `GET /ring`. Tokens depend only on the
+//!   members' names and vnode counts, so the client computes the same ring as the nodes.
+//! - *Independent* nodes form no cluster, so the client shards the keys over them itself. Their
+//!   names come from their addresses, so neither their order nor their health moves a key.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,7 @@ use crate::engine::live::{Identity, is_node_address};
 
 #[derive(Debug)]
 pub(crate) struct RoutingTable {
-    /// The number of the cluster; `None` for independent nodes.
+    /// The id of the cluster; `None` for independent nodes.
     pub cluster: Option<u64>,
     pub epoch: Epoch,
     pub replicas: u8,
@@ -29,8 +31,8 @@ pub(crate) struct RoutingTable {
 }
 
 impl RoutingTable {
-    /// Computes the ring of a node's page. Returns `None` if it has no members, or exceeds the
-    /// limits.
+    /// Builds the table from a response to `GET /ring`. Returns `None` if the response has no
+    /// members, or exceeds the limits.
     pub fn read(page: &RingPage) -> Option<RoutingTable> {
         let RingPage { cluster, epoch, replicas, ring_change: change, .. } = *page;
         // The page comes from the network. Without the limits it could describe a ring too large to

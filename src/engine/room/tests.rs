@@ -40,7 +40,7 @@ fn fullest_node_sets_the_share() {
     assert_eq!([0, 60, 95].map(|used| left(Some(40 * MB), used)), [40, 30, 0]);
     assert_eq!(
         admitted(&CACHE, None, &[Some(Space { limit: u64::MAX, ..using(0) })]).left,
-        MAX_SHARE
+        MAX_DEFAULT_QUOTA
     );
 }
 

@@ -1,4 +1,16 @@
-//! Sends each request to the primary of its key, and follows redirections.
+//! The client for Valkey and Redis. It sends each request to the primary of its key.
+//!
+//! A key hashes to a *slot*, and each slot belongs to a *shard*: a primary with its replicas. A
+//! request takes these steps:
+//!
+//! 1. [`ValkeyClient::route`] looks up the key's shard in the cached [`SlotMap`].
+//! 2. [`attempt`] sends the command. If a write needs more nodes than the primary, `WAIT` follows.
+//! 3. A node that does not have the key's slot replies with a redirection, and step 2 is repeated
+//!    at the right node. `MOVED` means that the slot has another primary. `ASK` means that the slot
+//!    is migrating, and its new node then serves the request only after `ASKING`.
+//!
+//! The store's access rules may hide the other nodes from the user. The slot map then has only the
+//! node that was asked, and its `replicas` is `None`.
 
 mod batch;
 
@@ -31,17 +43,19 @@ pub struct ValkeyClient {
 /// The result of sending a request to one node.
 enum Attempt {
     Done(Answer),
-    /// The node redirected the request without running it. `is_temporary` means that the slot is
-    /// still migrating.
+    /// The node redirected the request without running it. `is_migrating` means that the key's slot
+    /// is still on its way to the node `to`.
     Redirected {
         to: Endpoint,
-        is_temporary: bool,
+        is_migrating: bool,
     },
 }
 
 impl ValkeyClient {
+    /// Creates the client with this `number`. It connects on its first request.
     pub fn new(access: Arc<Access>, number: usize) -> ValkeyClient {
-        // The node in the URL comes first.
+        // Spread the clients over the nodes only if all addresses are trusted (`is_named`).
+        // Otherwise begin with the first node, which is one from the user's URL.
         let contact = if access.endpoints().iter().all(|node| node.is_named) { number } else { 0 };
         ValkeyClient { access, connections: BTreeMap::new(), map: None, contact }
     }
@@ -64,7 +78,8 @@ impl ValkeyClient {
         Ok(result)
     }
 
-    /// Returns the slot map, fetching it from a healthy node if possible.
+    /// Returns the cached slot map. Without one, asks the nodes in turn until one reports a healthy
+    /// cluster.
     fn map(&mut self) -> Result<&SlotMap, Error> {
         if let Some(map) = self.map.take() {
             return Ok(self.map.insert(map));
@@ -91,7 +106,8 @@ impl ValkeyClient {
         }
     }
 
-    /// Returns the node to try first, and a response with the routing fields filled in.
+    /// Returns the node to try first, and an [`Answer`] that has only `replicas` and `needed`.
+    /// Fails if the consistency level cannot be met.
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
         let access = Arc::clone(&self.access);
         let map = self.map()?;
@@ -100,6 +116,8 @@ impl ValkeyClient {
             return Err(error(ErrorCode::NoNodes, message, "assign all slots first"));
         };
 
+        // Take the highest replica count that any client has seen. It is 0 if the other nodes have
+        // always been hidden.
         let replicas = access.replicas.load(Ordering::Relaxed).max(map.replicas.unwrap_or(0));
         if replicas == 0 && matches!(request.level, Level::Quorum | Level::All) {
             let message = format!(
@@ -110,9 +128,11 @@ impl ValkeyClient {
                         (in a cluster, also `+cluster|nodes`)";
             return Err(error(ErrorCode::AccessDenied, message, hint));
         }
+
         let needed = request.level.need(replicas);
         let reachable = shard.nodes.len();
-        if needed > reachable && map.replicas.is_some() {
+        let sees_all_nodes = map.replicas.is_some();
+        if sees_all_nodes && needed > reachable {
             let message = format!(
                 "{needed} nodes must confirm the write, but the key's shard has only {reachable}"
             );
@@ -134,7 +154,8 @@ impl ValkeyClient {
             let server = Server::ask(connection)?;
             let keys = connection.ask_if_allowed(&["DBSIZE"])?;
             let map = match SlotMap::fetch(connection, &access) {
-                // A known replica counts as responding even if its primary is unreachable.
+                // Outside cluster mode, a replica's slot map comes from its primary, which may be
+                // unreachable. A known member (one with an id) still counts as responding.
                 Err(_) if node.id.is_some() && !server.is_cluster => {
                     SlotMap { is_ok: false, ..SlotMap::single_node(node) }
                 }
@@ -144,6 +165,7 @@ impl ValkeyClient {
         })
     }
 
+    /// Routes a request, sends it, and follows its redirections.
     fn send(&mut self, request: &Request) -> Result<Answer, Error> {
         let access = Arc::clone(&self.access);
         let (mut node, routed) = self.route(request)?;
@@ -155,10 +177,10 @@ impl ValkeyClient {
             })?;
             match outcome {
                 Attempt::Done(answer) => return Ok(Answer { replicas: routed.replicas, ..answer }),
-                Attempt::Redirected { to, is_temporary } => {
+                Attempt::Redirected { to, is_migrating } => {
                     self.map = None;
                     node = to;
-                    is_asking = is_temporary;
+                    is_asking = is_migrating;
                 }
             }
         }
@@ -175,7 +197,9 @@ impl Client for ValkeyClient {
         };
         self.map = None;
 
-        // If nothing was sent, the cached map may have been stale. Try once more with a fresh one.
+        // These errors mean that nothing was sent: the node was unreachable, the shard was too
+        // small, or the server could not be verified. A stale map can cause each of them, so try
+        // once more with a fresh map.
         let is_unsent = matches!(
             error.code(),
             ErrorCode::NoAnswer | ErrorCode::NoQuorum | ErrorCode::NodeState
@@ -190,9 +214,10 @@ impl Client for ValkeyClient {
     /// Lists only string keys, because `get` cannot read other types.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
-        // This user sees only one node. That suffices for the session's own keys, but a full scan
-        // would be incomplete.
-        if prefix.is_empty() && self.map()?.replicas.is_none() {
+        // If a cluster's other nodes are hidden, only one node can be scanned. That suffices for
+        // the session's own keys, which have a prefix, but a list of all keys would be incomplete.
+        let lists_all_keys = prefix.is_empty();
+        if lists_all_keys && self.map()?.replicas.is_none() {
             let node = self.map()?.members[0].clone();
             if self.with_connection(&node, Server::ask)?.is_cluster {
                 return Err(hidden_nodes("list all keys"));
@@ -209,7 +234,7 @@ impl Client for ValkeyClient {
         Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
     }
 
-    /// A whole scan would visit every key of the store.
+    /// Asks for one small page, because a whole scan would visit every key of the store.
     fn check_can_scan(&mut self, _prefix: &str) -> Result<(), Error> {
         let Some(shard) = self.map()?.shards.first() else { return Ok(()) };
         let node = shard.primary().clone();
@@ -220,7 +245,8 @@ impl Client for ValkeyClient {
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let (server, keys, map) = match self.inspect(node) {
-            // The node's id may have changed, so retry with the id from the slot map.
+            // The server at an advertised address did not have the expected id. An id can change,
+            // for example on a restart, so retry with the id from the slot map.
             Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
                 let current = self.map().map_err(|_| failure)?.current(node).clone();
                 self.inspect(&current)?
@@ -229,6 +255,7 @@ impl Client for ValkeyClient {
         };
 
         let info = server.info.as_deref().unwrap_or_default();
+        // Only a replica reports the state of its link to a primary.
         let is_link_up = field(info, "master_link_status").is_none_or(|link| link == "up");
         let role = match server.is_replica {
             Some(true) => Some(Role::Replica),
@@ -297,9 +324,10 @@ fn get_with_ttl(
     if connection.ask_if_allowed(&["MULTI"])?.is_none() {
         return get_around_ttl(connection, key);
     }
-    let get = connection.send(&[b"GET", key], false)?;
-    let pttl = connection.send(&[b"PTTL", key], false)?;
-    let exec = connection.send(&["EXEC"], false)?;
+    let is_write = false;
+    let get = connection.send(&[b"GET", key], is_write)?;
+    let pttl = connection.send(&[b"PTTL", key], is_write)?;
+    let exec = connection.send(&["EXEC"], is_write)?;
     // Any error fails the whole request, or the value would appear to have no TTL.
     for reply in [&get, &pttl, &exec] {
         if let Reply::Error(_) = reply {
@@ -314,16 +342,18 @@ fn get_with_ttl(
     }
 }
 
-/// Like [`get_with_ttl`], for users who may not run transactions. Retries until the value is the
-/// same before and after reading the TTL, so it misses writes that leave the same value.
+/// Like [`get_with_ttl`], for users who may not run transactions. Reads the value before and after
+/// the TTL, and retries until both reads agree. A write of the same value in between goes
+/// unnoticed.
 fn get_around_ttl(
     connection: &mut Connection,
     key: &[u8],
 ) -> Result<(Reply, Option<Duration>), Error> {
-    let mut value = connection.send(&[b"GET", key], false)?;
+    let is_write = false;
+    let mut value = connection.send(&[b"GET", key], is_write)?;
     for _ in 0..MAX_READS {
-        let ttl = connection.send(&[b"PTTL", key], false)?;
-        let reread = connection.send(&[b"GET", key], false)?;
+        let ttl = connection.send(&[b"PTTL", key], is_write)?;
+        let reread = connection.send(&[b"GET", key], is_write)?;
         match ttl {
             Reply::Error(_) => return Ok((ttl, None)),
             Reply::Integer(milliseconds) if reread == value => {
@@ -340,8 +370,8 @@ fn ttl_of(milliseconds: i64) -> Option<Duration> {
     u64::try_from(milliseconds).ok().map(|milliseconds| Duration::from_millis(milliseconds.max(1)))
 }
 
-/// Resolves a redirection through the node's slot map, because the redirection itself carries no
-/// node id.
+/// Finds the target of a redirection in the slot map of the node that sent it. The redirection
+/// itself has only an address, and no node id to verify the server there.
 fn redirection(
     connection: &mut Connection,
     access: &Access,
@@ -352,12 +382,12 @@ fn redirection(
         return Err(hidden_nodes("reach the node of this key"));
     }
     if let Some(receiver) = map.migrating.get(&redis_keyslot(request.key.bytes())) {
-        return Ok(Attempt::Redirected { to: receiver.clone(), is_temporary: true });
+        return Ok(Attempt::Redirected { to: receiver.clone(), is_migrating: true });
     }
     let shard = map
         .shard_of(request.key)
         .ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
-    Ok(Attempt::Redirected { to: shard.primary().clone(), is_temporary: false })
+    Ok(Attempt::Redirected { to: shard.primary().clone(), is_migrating: false })
 }
 
 /// Returns E122 for a user who may not list the cluster's nodes.
@@ -367,7 +397,8 @@ fn hidden_nodes(purpose: &str) -> Error {
     error(ErrorCode::AccessDenied, message, "grant the user `+cluster|nodes`")
 }
 
-/// Sends a request to one node. A write then waits until `needed` nodes have it.
+/// Sends a request to one node. A write then waits until `needed` nodes have it. `is_asking` is
+/// true if the key's slot is migrating to this node.
 fn attempt(
     connection: &mut Connection,
     access: &Access,
@@ -375,9 +406,10 @@ fn attempt(
     needed: usize,
     is_asking: bool,
 ) -> Result<Attempt, Error> {
-    // A cluster replica serves reads only after READONLY. A standalone server's error is harmless.
-    let reads_any_copy = request.via.is_some() && !request.is_write();
-    if reads_any_copy {
+    // With `via`, a get may go to a replica, which in a cluster serves it only after READONLY. A
+    // standalone server replies to READONLY with an error, which is ignored.
+    let may_read_replica = request.via.is_some() && !request.is_write();
+    if may_read_replica {
         connection.send(&["READONLY"], false)?;
     }
     if is_asking {
@@ -388,12 +420,12 @@ fn attempt(
     } else {
         (connection.send(&command(request)?, request.is_write())?, None)
     };
-    if reads_any_copy {
+    if may_read_replica {
         connection.send(&["READWRITE"], false)?;
     }
 
     // Turn each kind of failure into its error.
-    let existed = match &reply {
+    match &reply {
         Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
             return Err(Error::unchanged(request.key, Unchanged::NotANumber));
         }
@@ -404,21 +436,26 @@ fn attempt(
         reply if !is_expected(request, reply) => {
             return Err(unconfirmed(&connection.node, UNEXPECTED, request.is_write()));
         }
-        // Only `WRITE_IF` returns a list: the value that failed the condition.
+        // Only `WRITE_IF` returns a list: the value that failed the condition. The store has no
+        // versions to report with it.
         Reply::Array(found) => {
             let found = found.first().and_then(bulk).map(|value| (value.into(), Version::ZERO));
             return Err(Error::unchanged(request.key, Unchanged::Condition(found)));
         }
-        Reply::Integer(deleted) => *deleted > 0,
-        // `SET NX` returns null if the key has a value.
-        Reply::Null => request.only_if_absent,
-        _ => false,
-    };
+        _ => {}
+    }
+
     if request.is_write() && needed > 1 {
         wait_for_replicas(connection, access, needed)?;
     }
 
     let acks = vec![connection.node.name.clone()];
+    let existed = match &reply {
+        Reply::Integer(deleted) => *deleted > 0,
+        // `SET NX` returns null if the key has a value.
+        Reply::Null => request.only_if_absent,
+        _ => false,
+    };
     let value = match (request.action, &reply) {
         (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => {
             Some(sum.to_string().as_bytes().into())
@@ -458,6 +495,7 @@ fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
             vec!["INCRBY".into(), key.into(), by.to_string().into()]
         }
         KeyAction::Change(KeyChange::Write { value, condition }) => {
+            // `1` is the number of keys that the script gets.
             let mut words = vec!["EVAL".into(), WRITE_IF.into(), "1".into(), key.into()];
             words.extend(condition_arguments(condition)?);
             words.extend(write_command(request, value.as_ref()));
@@ -493,13 +531,16 @@ fn condition_arguments(condition: &Condition) -> Result<[Vec<u8>; 2], Error> {
     }
 }
 
-/// Runs the command in `ARGV[3..]` if the condition holds, or else returns the current value in a
-/// list. `SET IFEQ` needs Valkey 8.1, and Redis 7 lacks it.
-const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) local holds = { absent = not old, \
-                        present = old, equal = old == ARGV[2] } if holds[ARGV[1]] then return \
-                        redis.call(unpack(ARGV, 3)) end return { old }";
+/// A Lua script that runs the command in `ARGV[3..]` if the condition holds, or else returns the
+/// current value in a list. The built-in `SET IFEQ` needs Valkey 8.1, and Redis 7 lacks it.
+const WRITE_IF: &str = "\
+    local old = redis.call('GET', KEYS[1]) \
+    local holds = { absent = not old, present = old, equal = old == ARGV[2] } \
+    if holds[ARGV[1]] then return redis.call(unpack(ARGV, 3)) end \
+    return { old }";
 
-/// Sends WAIT for this connection's earlier writes. A failure does not undo them.
+/// Waits until `needed` nodes have this connection's earlier writes. `WAIT` counts only replicas,
+/// so the primary is one more. A failure does not undo the writes.
 fn wait_for_replicas(
     connection: &mut Connection,
     access: &Access,

@@ -25,8 +25,10 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, logs in if there is a password, and selects the database. At an advertised
-    /// address, the server must have the node's id.
+    /// Connects, logs in if there is a password, and selects the database.
+    ///
+    /// An address that the user has named is trusted. If the store has only advertised it, another
+    /// server may listen there, so the server must report the node's id.
     pub fn open(node: &Endpoint, access: &Access) -> Result<Connection, Error> {
         let stream = connect(&node.address, access)
             .map_err(|failure| unreachable(node, describe(&failure)))?;
@@ -36,8 +38,8 @@ impl Connection {
         let is_verified = node.is_named || connection.verify_id()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
-            // The reply is not shown, because a server that lacks the command repeats its
-            // arguments.
+            // The error reply is not shown, because a server that lacks AUTH repeats its arguments,
+            // including the password.
             if let Reply::Error(_) = connection.send(&login, false)? {
                 return Err(if is_verified {
                     denied(node, "it does not accept the user or the password")
@@ -103,8 +105,8 @@ impl Connection {
         Ok(field(&info, "role").and_then(|role| replication_id(&info, role)))
     }
 
-    /// Returns false if the server has closed the connection. A write that was sent on it would be
-    /// indeterminate.
+    /// Returns false if the server has closed the connection. Checking first avoids sending a write
+    /// that would get no reply, and so would count as indeterminate.
     pub fn is_open(&self) -> bool {
         // An open, idle connection has nothing to read, so a non-blocking peek would block.
         let tcp = self.stream.tcp();
@@ -113,7 +115,8 @@ impl Connection {
         tcp.set_nonblocking(false).is_ok() && is_idle
     }
 
-    /// Sends a command and returns its reply, even an error reply.
+    /// Sends a command and returns its reply, even an error reply. If no reply arrives and the
+    /// command `is_write`, the error says that it may have taken effect.
     pub fn send(&mut self, words: &[impl AsRef<[u8]>], is_write: bool) -> Result<Reply, Error> {
         let mut replies = Vec::new();
         self.pipeline(&[words], is_write, &mut replies)?;

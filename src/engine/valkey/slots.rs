@@ -7,7 +7,8 @@
 //!
 //! Nodes are listed at the addresses that they advertise, which may reach a different server from
 //! this machine. Each such endpoint therefore carries the node's id, for [`Connection::open`] to
-//! verify.
+//! verify. Only a *named* endpoint is trusted without that: the user's URL lists its address, or
+//! kvsim has started the node.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -65,6 +66,7 @@ impl SlotMap {
         // A user who may not see the other nodes has learned nothing about them.
         let Some(replicas) = map.replicas else { return Ok(map) };
         access.replicas.fetch_max(replicas, Ordering::Relaxed);
+        // If the user has connected to a replica, say that requests go elsewhere.
         if contact.is_named {
             let notice = if is_replica { Some(map.redirect_notice(&contact)) } else { None };
             *locked(&access.redirect_notice) = notice;
@@ -110,7 +112,8 @@ impl SlotMap {
                 continue;
             }
 
-            // Replicas share an id, so trust only the first one at each address.
+            // All replicas have the same id, so two at one address cannot be told apart. Only the
+            // first gets the id, and can be verified.
             let address = host_port(host, port);
             let is_first = nodes[1..].iter().all(|node| node.address != address);
             let id = if is_first { replication_id(info, "slave") } else { None };
@@ -152,14 +155,15 @@ impl SlotMap {
             return Ok(SlotMap::from_shard(nodes));
         }
 
-        // The replica's entry is ambiguous. Keep it as an extra member, because the URL must remain
-        // the first contact.
+        // The primary lists this replica, but it is unclear in which entry. Add the replica as a
+        // member outside the shard, so that the address in the URL remains the first contact.
         let mut map = SlotMap::from_shard(nodes);
         map.members.push(replica);
         Ok(map)
     }
 
-    /// Parses the reply of `contact` to `CLUSTER NODES`. The `known` nodes keep their names.
+    /// Parses the reply of `contact` to `CLUSTER NODES`. The `known` nodes keep their names. The
+    /// caller sets `is_ok`, which the reply does not tell.
     fn parse(text: &str, contact: &Endpoint, known: &[Endpoint]) -> SlotMap {
         // Each parsed node becomes known, so that no later node takes its name.
         let mut known = known.to_vec();
@@ -305,7 +309,8 @@ fn parse_migration(word: &str) -> Option<(u16, &str)> {
 fn replica_count(shards: &[Shard], lines: &[NodeLine]) -> usize {
     let largest = shards.iter().map(|shard| shard.nodes.len()).max().unwrap_or(1);
 
-    // A replaced primary is listed without a shard. Count it anyway, or the quorum would shrink.
+    // After a failover, the failed primary is listed without a shard. Its shard would seem to need
+    // one node less, and the quorum would shrink. So take the mean size too, with such primaries.
     let in_shards: usize = shards.iter().map(|shard| shard.nodes.len()).sum();
     let replaced = lines.iter().filter(|line| line.is_replaced_primary()).count();
     let mean = (in_shards + replaced).div_ceil(shards.len().max(1));
@@ -319,7 +324,7 @@ fn peer_endpoint(id: &str, address: String, contact: &Endpoint, known: &[Endpoin
     let mut candidates = known.iter().filter(|node| node.name != contact.name);
     let known_node = candidates.find(|node| match &node.id {
         Some(known_id) => known_id == id,
-        // Local nodes have no id, and are matched by address.
+        // The nodes that kvsim has started have no id, and are matched by address.
         None => node.address == address,
     });
     match known_node {

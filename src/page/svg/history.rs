@@ -7,26 +7,28 @@ use super::{COLORS, DASHED, INK, Svg, short};
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
 
-/// Draws a proof. The horizontal axis shows order, not elapsed time.
-pub fn violation(violation: &Proof) -> PlotImage {
-    let diagram = ProofDiagram::new(violation);
+/// Draws a proof: operations on one key whose results no order explains.
+pub fn violation(proof: &Proof) -> PlotImage {
+    let diagram = ProofDiagram::new(proof);
+    // A tick is the rank of a start or an end in the history. The ticks are spaced evenly, so the
+    // horizontal axis shows order, not elapsed time.
     let x = |tick: u64| {
         LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64
     };
-    let bottom = TOP + ROW * diagram.rows.len() as f64;
+    let bottom = TOP + ROW_HEIGHT * diagram.rows.len() as f64;
 
-    let mut svg = Svg::new(RIGHT + 24.0, bottom + 30.0, &diagram.claim);
-    svg.text((24.0, 32.0), "bold", &diagram.claim);
+    let mut svg = Svg::new(RIGHT + MARGIN, bottom + 30.0, &diagram.claim);
+    svg.text((MARGIN, 32.0), "bold", &diagram.claim);
     svg.text((LEFT, TOP - 30.0), "dim", "time →");
     for (row, operation) in diagram.rows.iter().enumerate() {
-        let y = TOP + ROW * row as f64;
-        svg.text((24.0, y), "", &short(operation_label(operation).as_bytes(), 50));
-        svg.text((24.0, y + 18.0), "dim", &circumstances(operation));
+        let y = TOP + ROW_HEIGHT * row as f64;
+        svg.text((MARGIN, y), "", &short(operation_label(operation).as_bytes(), 50));
+        svg.text((MARGIN, y + 18.0), "dim", &circumstances(operation));
 
         let color = match (operation.outcome, &operation.action) {
             (OpStatus::Failed, _) => INK,
-            (_, Action::Read(_)) => COLORS[5],
-            _ => COLORS[0],
+            (_, Action::Read(_)) => READ_COLOR,
+            _ => WRITE_COLOR,
         };
         let start = (x(operation.start.tick), y);
         // An indeterminate operation may take effect at any later time.
@@ -38,7 +40,7 @@ pub fn violation(violation: &Proof) -> PlotImage {
         }
         svg.dot(start, 6.0, color);
     }
-    svg.text((24.0, bottom + 4.0), "dim", "A bar spans from a request to its response.");
+    svg.text((MARGIN, bottom + 4.0), "dim", "A bar spans from a request to its response.");
     PlotImage { title: diagram.claim, svg: svg.finish().into() }
 }
 
@@ -54,8 +56,13 @@ fn circumstances(operation: &RecordedOp) -> String {
     format!("client {}{target} at {} s", operation.client, precise_clock(operation.start.time))
 }
 
-/// The edges of the bars, the middle of the first row, and the height of a row.
+const READ_COLOR: &str = COLORS[5];
+const WRITE_COLOR: &str = COLORS[0];
+
+const MARGIN: f64 = 24.0;
+/// The bars lie between `LEFT` and `RIGHT`. Their labels are to the left.
 const LEFT: f64 = 450.0;
 const RIGHT: f64 = 816.0;
+/// The height at which the first bar is drawn.
 const TOP: f64 = 98.0;
-const ROW: f64 = 46.0;
+const ROW_HEIGHT: f64 = 46.0;

@@ -11,7 +11,7 @@ use crate::command::wrap::{clipped, fold, widest};
 /// Draws the headline with all plots below it.
 pub fn plots(headline: &str, plots: &[Plot]) -> String {
     let mut sheet = Sheet::new();
-    sheet.paragraph("headline", headline, 62, 26.0);
+    sheet.paragraph("headline", headline, HEADLINE_COLUMNS, HEADLINE_ROW);
     for plot in plots {
         sheet.y += 20.0;
         sheet.plot(plot);
@@ -52,9 +52,9 @@ impl Sheet {
     }
 
     fn plot(&mut self, plot: &Plot) {
-        self.paragraph("bold", &plot.title, 78, ROW);
+        self.paragraph("bold", &plot.title, TITLE_COLUMNS, ROW);
         self.y += 6.0;
-        let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, 8);
+        let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, MAX_X_STEPS);
         self.legend(&layout);
         self.curves(&layout, &plot.x_label);
     }
@@ -64,6 +64,7 @@ impl Sheet {
         if layout.curves.len() < 2 {
             return;
         }
+        // Each entry is a sample of the line, the curve's name and a gap.
         let entry_width = width(layout.curves.iter().map(|(name, _)| name)) + 78.0;
         let y = self.row(ROW);
         for (nth, ((name, _), (color, dashes))) in layout.curves.iter().zip(PENS).enumerate() {
@@ -73,8 +74,8 @@ impl Sheet {
         }
     }
 
-    /// Draws the bands, the axes and the curves. The layout gives each place as a fraction of its
-    /// axis.
+    /// Draws the bands (shaded spans of the horizontal axis), the axes and the curves. The layout
+    /// gives each coordinate as a *place*: a fraction of its axis, from 0 to 1.
     fn curves(&mut self, layout: &PlotLayout, x_label: &str) {
         let left = LEFT + width(layout.y_ticks.iter().map(|(_, label)| label)) + GAP;
         let right = RIGHT - GAP;
@@ -99,7 +100,7 @@ impl Sheet {
         for ((_, parts), (color, dashes)) in layout.curves.iter().zip(PENS) {
             for places in parts {
                 let points: Vec<Point> =
-                    places.iter().map(|place| (x(place.0), y(place.1))).collect();
+                    places.iter().map(|&(across, up)| (x(across), y(up))).collect();
                 self.stroke(&points, color, 2.5, dashes);
                 if points.len() <= MAX_DOTS {
                     for point in &points {
@@ -149,16 +150,23 @@ impl Sheet {
     }
 }
 
-/// Estimates the width of the widest label: the viewer chooses the font.
+/// Estimates the width of the widest label at 8 pixels per character. The viewer chooses the font.
 fn width<'a>(labels: impl IntoIterator<Item = &'a String>) -> f64 {
     8.0 * widest(labels) as f64
 }
 
+/// The left and right edges of the content, in pixels.
 const LEFT: f64 = 28.0;
 const RIGHT: f64 = 732.0;
 const GAP: f64 = 10.0;
 const ROW: f64 = 22.0;
+const HEADLINE_ROW: f64 = 26.0;
 const CURVES_HEIGHT: f64 = 270.0;
+/// The characters per line of the headline, and of a plot's title.
+const HEADLINE_COLUMNS: usize = 62;
+const TITLE_COLUMNS: usize = 78;
+/// The ticks divide the horizontal axis into at most this many parts.
+const MAX_X_STEPS: usize = 8;
 /// Curves with at most this many points also get dots.
 const MAX_DOTS: usize = 12;
 const AXIS: &str = "#8c959f";

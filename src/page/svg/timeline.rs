@@ -1,5 +1,9 @@
-//! A whole history on a time axis: the faults, the operations of the proofs, and the requests to
-//! each node.
+//! A whole history on a time axis. From top to bottom, the picture has:
+//!
+//! - A row for each fault, with a bar for each time that it was on.
+//! - A row for each violation of linearizability, with a dot for each operation of its [`Proof`].
+//! - A *lane* for each node: a histogram of the requests that were sent to it.
+//! - The time axis and the legend.
 //!
 //! Requests are bucketed into a fixed number of columns and the rows are capped, so the image size
 //! is bounded.
@@ -60,6 +64,7 @@ struct TimeAxis {
     /// Their x-coordinates.
     left: f64,
     right: f64,
+    /// The x-coordinate and the label of each tick.
     ticks: Vec<(f64, String)>,
     label: String,
 }
@@ -76,18 +81,20 @@ impl TimeAxis {
         let last = times.max()?.max(first + 1);
 
         // A short history late in a session would get long labels that differ only in their last
-        // digits.
+        // digits. Its labels therefore count from the second in which it begins.
         let second = Duration::SECOND.as_micros();
-        let seconds_before = if first / 1_000 > last - first { first / second } else { 0 };
+        let is_short_and_late = first / 1_000 > last - first;
+        let seconds_before = if is_short_and_late { first / second } else { 0 };
         let label = match seconds_before {
             0 => "seconds".to_owned(),
             _ => format!("seconds after {} s", grouped(seconds_before)),
         };
 
         let to_seconds = |time: u64| (time - seconds_before * second) as f64 / second as f64;
-        // Lay the history out as one band of a plot, to get round numbers for the ticks.
+        // `PlotLayout` chooses round numbers for the ticks. Give it a plot without curves, and the
+        // history as its only band. It returns all positions as shares of the width.
         let band = [(to_seconds(first), to_seconds(last), String::new())];
-        let layout = PlotLayout::new(Scale::Linear, &[], &band, 8);
+        let layout = PlotLayout::new(Scale::Linear, &[], &band, MAX_AXIS_STEPS);
         let x = |share: f64| LEFT + share * (RIGHT - LEFT);
         let (left, right, _) = layout.bands.first()?;
         let ticks =
@@ -95,7 +102,8 @@ impl TimeAxis {
         Some(TimeAxis { first, last, left: x(*left), right: x(*right), ticks, label })
     }
 
-    /// Returns a moment's x-coordinate. Initial values go at the start.
+    /// Returns a moment's x-coordinate. A moment before the first, such as that of a key's initial
+    /// value, goes at the start.
     fn x(&self, moment: Moment) -> f64 {
         let share =
             moment.time.0.saturating_sub(self.first) as f64 / (self.last - self.first) as f64;
@@ -126,6 +134,7 @@ impl TimeAxis {
     }
 }
 
+/// Returns the operations that a client sent, without those that stand for keys' initial values.
 fn requests(history: &RecordedHistory) -> impl Iterator<Item = &RecordedOp> + Clone {
     history.operations.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)))
 }
@@ -155,9 +164,11 @@ struct Lane {
     indeterminate: [u64; COLUMNS],
 }
 
-/// Returns a lane for each node, and one for the requests that have none.
+/// Returns a lane for each node, up to [`MAX_LANES`]. The remaining nodes share a lane, and so do
+/// the requests without a node.
 fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
-    // Sort by length first, so that node10 follows node9. The two shared lanes come last.
+    // The map's key is (order, name). A node's order is the length of its name, so that node10
+    // follows node9. The two shared lanes come last.
     let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
     for operation in requests(history) {
         let (order, name) = match operation.node.as_deref() {
@@ -214,8 +225,8 @@ impl Sheet {
         self.y += 16.0;
     }
 
-    /// Draws successful requests as bars. The others get fixed-size marks, because they are often
-    /// rare.
+    /// Draws successful requests as bars, of which `most_done` gets the full height. Failed and
+    /// indeterminate requests are often rare, so they get marks of a fixed size below the bars.
     fn lane(&mut self, lane: &Lane, most_done: u64) {
         let [done, failed, indeterminate] = [lane.done, lane.failed, lane.indeterminate]
             .map(|counts| grouped(counts.iter().sum::<u64>()));
@@ -306,6 +317,8 @@ const RIGHT: f64 = 804.0;
 const TOP: f64 = 54.0;
 const COLUMNS: usize = 128;
 const COLUMN_WIDTH: f64 = (RIGHT - LEFT) / COLUMNS as f64;
+/// The ticks divide the time axis into at most this many parts.
+const MAX_AXIS_STEPS: usize = 8;
 const BAR_HEIGHT: f64 = 32.0;
 /// The minimum fault width and bar height, to keep them visible.
 const MIN_WIDTH: f64 = 2.0;

@@ -1,5 +1,5 @@
-//! Estimates the space that `fill` and `load` need. A guest checks its quota up front, to avoid
-//! stopping halfway.
+//! Estimates the space that `fill` and `load` need. As a *guest* on somebody else's store, kvsim
+//! has a space quota. It checks this estimate against the quota first, to avoid stopping halfway.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -9,13 +9,13 @@ use crate::command::grammar::BulkCommand;
 use crate::command::{Command, paths};
 use crate::engine::Demand;
 
-/// Returns the demand of a command that writes many keys.
+/// Returns the keys and bytes that `fill` or `load` will write, or `None` for other commands.
 pub fn estimate(command: &Command) -> Option<Demand> {
     match command {
         Command::Bulk(BulkCommand::Fill { keys, .. }) => {
             Some(Demand::for_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
         }
-        // `load` itself reports a file that it cannot read.
+        // Assume the minimum for an unreadable file, so that `load` runs and reports the error.
         Command::Bulk(BulkCommand::Load { path, .. }) => {
             Some(estimate_file(path).unwrap_or(Demand::for_puts(1, 0)))
         }
@@ -23,8 +23,9 @@ pub fn estimate(command: &Command) -> Option<Demand> {
     }
 }
 
+/// Counts each line of the file as one put.
 fn estimate_file(path: &Path) -> io::Result<Demand> {
-    // A pipe can be read only once. Its lines are charged as they come.
+    // A pipe can be read only once, so assume the minimum. Each put is still charged to the quota.
     if paths::is_stream(path) || !fs::metadata(path)?.is_file() {
         return Ok(Demand::for_puts(1, 0));
     }

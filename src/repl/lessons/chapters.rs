@@ -1,5 +1,16 @@
-//! Parses chapters. A chapter is an ordinary script with marked comments, so `kvsim run` can run it
-//! too.
+//! Parses chapters. A chapter is an ordinary script, so `kvsim run` can run it too. Its comments
+//! begin with *marks*, such as `#:` or `# goal:`, which say what they are for:
+//!
+//! ```text
+//! # chapter: The ring
+//! # with: --nodes 4 --vnodes 1 --replicas 1
+//! #: A write goes straight to the key's primary.
+//! put apple red
+//! # exercise: Remove one node, so that apple moves to node4.
+//! # goal: primary of apple = node4
+//! # solution: removenode node1
+//! #= When a node leaves, its keys go to the next node clockwise.
+//! ```
 //!
 //! The guide describes the marks: [`demo`](crate::guide::demo), and
 //! [`lessons`](crate::guide::lessons) for questions and exercises.
@@ -21,6 +32,7 @@ pub struct Chapter {
     pub group: String,
     /// The number of a built-in lesson, counted from 1.
     pub number: Option<usize>,
+    /// The flags of `# with:`.
     header: ScriptHeader,
     /// True if the chapter reuses the previous chapter's cluster.
     pub continues: bool,
@@ -37,7 +49,7 @@ pub enum ChapterStep {
     Say(String),
     /// A conclusion.
     Conclude(String),
-    /// A command line, and whether its responses are hidden.
+    /// A command line that the chapter types, and true if its responses are hidden.
     Type(String, bool),
     /// A multiple-choice question.
     Question(QuizQuestion),
@@ -71,7 +83,8 @@ pub struct AllowedCommand {
 }
 
 impl AllowedCommand {
-    /// Parses the text of `# allowed:`: names, and whole commands between backticks.
+    /// Parses the text of `# allowed:`, such as ``get `kill node1` ``. A bare name allows any
+    /// arguments, and a command between backticks allows only its own.
     fn parse_all(text: &str) -> Result<Vec<AllowedCommand>, String> {
         let mut allowed = Vec::new();
         for (index, part) in text.split('`').enumerate() {
@@ -143,8 +156,8 @@ impl Exercise {
         texts.join(", ")
     }
 
-    /// Returns the commands to suggest with the task: the spelled-out forms of each allowed
-    /// command, or its name if it has none.
+    /// Returns the commands to suggest with the task: each allowed command that has arguments, and
+    /// each bare name that is not also listed with arguments.
     pub fn suggested_commands(&self) -> Vec<String> {
         let mut texts = Vec::new();
         for command in &self.allowed {
@@ -293,8 +306,9 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 
     MARKS.into_iter().find(|mark| {
         let name = mark.trim_matches(['#', ' ', ':']);
+        let max_typos = name.len() / 3;
         // The marks `#:` and `#=` have no name that could be misspelt.
-        name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3
+        name.len() > 1 && strsim::osa_distance(&word, name) <= max_typos
     })
 }
 
@@ -421,8 +435,8 @@ impl Parser {
         Ok(())
     }
 
-    /// Begins a chapter on a new cluster. A chapter without steps is reused, and keeps its
-    /// `# with:`.
+    /// Begins a chapter on a new cluster. If the current chapter has no steps yet, it only gets the
+    /// new title, so a `# with:` before `# chapter:` still applies.
     fn begin_chapter(&mut self, title: &str) {
         if !self.chapter.steps.is_empty() {
             let next = Chapter { access: self.chapter.access.clone(), ..Chapter::default() };
@@ -468,5 +482,5 @@ const MARKS: [&str; 15] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",
     "# wrong:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
 ];
-/// Placeholder until `# right:` is parsed.
+/// The `correct` index of a question until its `# right:` is parsed.
 const NOT_GIVEN: usize = usize::MAX;

@@ -43,7 +43,7 @@ enum Measure {
     Gauge(fn(&Cluster) -> usize),
     /// The virtual time since the exercise began.
     Seconds,
-    /// The percentage of the baseline's copies that have moved.
+    /// The percentage of the keys' copies that have moved to another node since the baseline.
     Moved,
     /// The largest share of the ring that one node is the primary of.
     LargestShare,
@@ -65,7 +65,7 @@ enum Measure {
     Sync,
 }
 
-/// The name of a counter in a goal, the things that it counts, and its value.
+/// A counter: its name in a goal, its name in the checklist, and the function that reads it.
 type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
 const COUNTERS: [NamedCounter; 12] = [
@@ -100,7 +100,9 @@ const COUNTERS: [NamedCounter; 12] = [
 #[derive(Debug)]
 pub(crate) struct Baseline {
     counters: [u64; COUNTERS.len()],
+    /// Each key with the name of each of its replicas.
     copies: BTreeSet<(Vec<u8>, String)>,
+    /// The number of times that simulated clients had run.
     client_runs: u64,
     time: Time,
 }
@@ -128,32 +130,34 @@ impl Baseline {
 
 impl ExerciseGoal {
     /// Parses `MEASURE COMPARISON VALUE`, optionally followed by the goal's text in double quotes.
+    /// The measure may have several words, as in `state of node2 = down "node2 has crashed"`.
     /// Returns an error message if the goal is invalid.
     pub(super) fn parse(line: &str) -> Result<ExerciseGoal, String> {
         let (condition, custom_text) = match line.split_once(" \"") {
-            Some((condition, rest)) => (condition, Some(rest.strip_suffix('"').ok_or(FORM)?)),
+            Some((condition, rest)) => (condition, Some(rest.strip_suffix('"').ok_or(BAD_GOAL)?)),
             None => (line, None),
         };
 
         let words: Vec<&str> = condition.split_whitespace().collect();
         let [measure @ .., comparison, target] = words.as_slice() else {
-            return Err(FORM.to_owned());
+            return Err(BAD_GOAL.to_owned());
         };
-        let (accepts, bound): (fn(Ordering) -> bool, _) = match *comparison {
+        let (accepts, in_words): (fn(Ordering) -> bool, _) = match *comparison {
             "=" => (Ordering::is_eq, "exactly"),
             "!=" => (Ordering::is_ne, "not"),
             "<" => (Ordering::is_lt, "below"),
             "<=" => (Ordering::is_le, "at most"),
             ">" => (Ordering::is_gt, "above"),
             ">=" => (Ordering::is_ge, "at least"),
-            _ => return Err(FORM.to_owned()),
+            _ => return Err(BAD_GOAL.to_owned()),
         };
 
+        // Generate the checklist text, such as "stale reads: at least 1" or "node2 is down".
         let (measure, text) = match Measure::parse_number(measure) {
             Some(_) if number(target).is_none() => {
                 return Err(format!("'{target}' is not a number"));
             }
-            Some((measure, subject)) => (measure, format!("{subject}: {bound} {target}")),
+            Some((measure, subject)) => (measure, format!("{subject}: {in_words} {target}")),
             None => Measure::parse_word(measure, comparison, target)?,
         };
         let text = match custom_text {
@@ -189,7 +193,7 @@ impl ExerciseGoal {
     /// Explains why the goal is not met, if that adds information.
     fn detail(&self, cluster: &Cluster, value: Option<&str>) -> Option<String> {
         if let Some(value) = value {
-            // The empty box already says that a count is 0, or that a yes-or-no goal is not met.
+            // For a count of 0 or a yes-or-no goal, the unticked checkbox says enough.
             let is_yes_or_no = matches!(self.measure, Measure::Cached { .. } | Measure::State(_));
             if is_yes_or_no || value == "0" {
                 return None;
@@ -298,7 +302,8 @@ impl Measure {
         )
     }
 
-    /// Returns the present value. There is none without a leader, or on a node that is not running.
+    /// Returns the present value, or `None` if there is nothing to measure: for example the leader
+    /// during an election, or a key on a node that is down.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
             Measure::Counter(index) => {
@@ -370,7 +375,7 @@ fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
 }
 
 /// Counts the commits in flight whose coordinator has died after a replica stored one of their
-/// intents.
+/// intents (provisional writes).
 fn orphaned_commits(cluster: &Cluster) -> usize {
     let has_intent =
         |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
@@ -396,7 +401,7 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
     copies
 }
 
-const FORM: &str = "a goal is a measure, a comparison and a value, such as `stale_reads >= 1`";
+const BAD_GOAL: &str = "a goal is a measure, a comparison and a value, such as `stale_reads >= 1`";
 
 #[cfg(test)]
 mod tests {

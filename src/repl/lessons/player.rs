@@ -1,8 +1,18 @@
 //! Runs a lesson in its own session.
 //!
-//! A lesson runs until it reaches a question or an exercise, and then the user's driver reads input
-//! as usual. It therefore works the same way at the prompt, in a pipe and in the browser. The demo
-//! is a lesson that never waits within a chapter.
+//! A lesson plays the [chapters] of a course. A chapter is a list of *steps*: paragraphs, scripted
+//! commands, questions and exercises.
+//!
+//! 1. [`Lesson::play_from`] runs steps until it reaches a question, an exercise or the chapter's
+//!    end. It then sets a *checkpoint*, the state to which the user's commands can be undone.
+//! 2. The user's [`Driver`] reads input as usual, so a lesson works the same way at the prompt, in
+//!    a pipe and in the browser.
+//! 3. Each statement is first offered to [`Lesson::on_word`], which handles answers and words such
+//!    as `hint` and `next`. [`Lesson::run`] runs any other statement on the lesson's cluster.
+//! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue.
+//!
+//! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
+//! it adds its text to the cluster's recording, which the browser page shows.
 
 use std::io;
 use std::rc::Rc;
@@ -30,12 +40,14 @@ pub struct Lesson {
     /// True once the user has left the lesson, or Ctrl-C has interrupted its scripted commands.
     pub is_over: bool,
     pub(super) course: Course,
+    /// The index of the current chapter in the course.
     pub(super) chapter: usize,
     /// The index of the step that is waiting for the user, or past the last step at the end of a
     /// chapter.
     pub(super) step: usize,
+    /// The state of the cluster when the current exercise began.
     baseline: Baseline,
-    /// The checklist as it was last printed.
+    /// The *checklist*, the exercise's goals and whether each is met, as it was last printed.
     shown_goals: Vec<GoalStatus>,
     /// The number of this chapter's exercises that were solved rather than skipped.
     solved_exercises: usize,
@@ -54,6 +66,7 @@ pub(super) struct Course {
 /// A statement that is meant for the lesson and not for its cluster.
 #[derive(Clone, Copy)]
 enum LessonWord {
+    /// An answer to a question: 0 for `a`, and so on. The question may have no such choice.
     Choice(usize),
     Hint,
     Solution,
@@ -87,10 +100,12 @@ impl Course {
             shown_goals: Vec::new(),
             solved_exercises: 0,
         };
-        // The chapter needs the state that the earlier chapters on its cluster leave behind.
+        // A chapter may continue on the cluster of the chapters before it, from `first` on. Replay
+        // their commands quietly, to reach the state that they leave behind.
+        let is_quiet = true;
         let earlier_steps = chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps);
         for line in earlier_steps.flat_map(Step::commands) {
-            lesson.run_scripted_line(line, true, console)?;
+            lesson.run_scripted_line(line, is_quiet, console)?;
         }
         lesson.play_chapter(chapter, console)?;
         Ok(lesson)
@@ -125,15 +140,15 @@ impl Lesson {
             Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics }))
         );
         let outcome = console.run(&mut self.session, input, driver)?;
-        // The lesson's next steps may take long.
+        // Show the statement's output now, because the lesson's next steps may take long.
         console.output.flush()?;
 
         if asks_for_help {
             self.say(LESSON_COMMANDS, console)?;
         }
 
-        // The hint of an error may suggest a command that the exercise refuses. A hyphen does not
-        // end a word, because a flag such as `--consistency` is not the command of that name.
+        // Warn if the hint of an error suggests a command that the exercise refuses. The hint is
+        // not split at hyphens, or the flag `--consistency` would look like that command.
         if let Some(error) = &outcome.error
             && let Some(hint) = error.diagnostic().hint
         {
@@ -326,7 +341,8 @@ impl Lesson {
         let Chapter { title, continues, .. } = &chapters[chapter];
         let kind = if is_demo { "" } else { "Lesson " };
         print(&format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()), console)?;
-        // The title of the recording is that of the cluster's first chapter.
+        // The cluster's first chapter gives the recording its title, so only later ones need an
+        // event for theirs.
         if *continues {
             self.simulation().narrate(RecordedEvent::Chapter { text: title.clone() });
         }
@@ -343,7 +359,7 @@ impl Lesson {
     ) -> Result<(), CommandError> {
         self.step = first;
         while let Some(step) = self.step().cloned() {
-            // The counters in a goal count from the start of the exercise.
+            // A goal that counts something counts only from the start of its exercise.
             if let Step::Exercise(_) = step {
                 self.baseline = Baseline::capture(self.simulation().cluster());
             }
@@ -424,14 +440,15 @@ impl Lesson {
         CommandError::Stopped { command: "lesson", detail }
     }
 
-    /// Grades a choice or reveals the answer, then continues.
+    /// Prints the answer to a question, with a verdict on the user's `choice` if there is one, then
+    /// continues.
     fn reveal(
         &mut self,
         question: &QuizQuestion,
         choice: Option<usize>,
         console: &mut Console,
     ) -> Result<(), CommandError> {
-        // The following steps were written for the cluster as it was.
+        // The following steps were written for the cluster as it was when the question was asked.
         if self.simulation().return_to_checkpoint()? {
             self.say("Your commands were undone so that the lesson can continue.", console)?;
         }
@@ -469,8 +486,8 @@ impl Lesson {
             }
         }
 
-        // Other numbers are ambiguous. They count as a choice that does not exist, so the lesson
-        // prompts for a letter.
+        // Any other number could be meant as a choice's position or as its text. It counts as a
+        // choice that does not exist, so the lesson prompts for a letter.
         if text.parse::<u64>().is_ok() { Some(LessonWord::Choice(usize::MAX)) } else { None }
     }
 
@@ -485,14 +502,14 @@ impl Lesson {
         }
         let Some(exercise) = self.exercise() else { return Ok(()) };
 
-        // `explain` really runs the request, so it counts as that command. Its arguments then begin
-        // one word later.
+        // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
         let name = match command {
             Command::Time(TimeCommand::Explain { operation, .. }) => operation.name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             _ => spec.name,
         };
-        let words_of_name = if name == spec.name { 1 } else { 2 };
+        let is_explain = name != spec.name;
+        let words_of_name = if is_explain { 2 } else { 1 };
         let arguments: Vec<&str> = text.split(' ').skip(words_of_name).collect();
         if exercise.allows(name, &arguments) || matches!(effect, Effect::Looks | Effect::Waits) {
             return Ok(());
@@ -630,7 +647,8 @@ impl Driver for Teacher {
         result: &CommandResult,
     ) -> io::Result<()> {
         match result {
-            // A mistake in the lesson itself is never hidden.
+            // A quiet line hides its response, and errors of the cluster or the session. Other
+            // errors are mistakes in the lesson itself, and are always shown.
             Ok(_) | Err(CommandError::Cluster { .. } | CommandError::Session(_))
                 if self.is_quiet =>
             {
@@ -641,7 +659,7 @@ impl Driver for Teacher {
         }
     }
 
-    /// The notes are about undo, which the student cannot use on these lines.
+    /// Drops the notes. They are about undo, which the student cannot use on these lines.
     fn note(&mut self, _: &mut Printer, _: &str) {}
 }
 

@@ -34,6 +34,7 @@ pub fn play_demo(
                 demo.go_to_chapter(number - 1, console)?
             }
             NextChapter::End => break,
+            // An unknown chapter number also gets the list.
             NextChapter::List | NextChapter::Chapter(_) => {
                 for title in titles(&demo.course.chapters) {
                     print(&title, console)?;
@@ -59,7 +60,7 @@ pub fn export(
         warnings.extend(solve_chapter(&mut lesson, console)?);
 
         let Some(next) = lesson.course.chapters.get(lesson.chapter + 1) else { break };
-        // Chapters on one cluster make one recording.
+        // A recording covers all chapters on one cluster. Save it before the cluster is replaced.
         if !next.continues {
             earlier_recordings.push(lesson.simulation().recording());
         }
@@ -78,9 +79,10 @@ pub fn export(
 /// goal that a solution misses.
 fn solve_chapter(lesson: &mut Lesson, console: &mut Console) -> Result<Vec<String>, CommandError> {
     let mut warnings = Vec::new();
+    // The lesson stops at each question and exercise. It has no step left at the chapter's end.
     while lesson.step().is_some() {
         if let Some(exercise) = lesson.exercise() {
-            // Later steps assume that the exercise is solved.
+            // Without a solution, skip the rest of the chapter, which assumes a solved exercise.
             if exercise.solution.is_empty() {
                 break;
             }
@@ -113,7 +115,8 @@ pub fn grade(
 ) -> Result<Response, CommandError> {
     'lines: for (number, line) in (1..).zip(script.input) {
         let line = line.map_err(|error| unreadable(&script.name, &error, number - 1))?;
-        // The lesson types these lines itself, so they would run twice.
+        // A script that was saved during a lesson also has the lesson's own commands. Skip them,
+        // because the lesson runs them again.
         if line.bytes.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
             continue;
         }
@@ -145,8 +148,10 @@ pub fn grade(
     })
 }
 
-/// The driver of a solution that is being graded.
+/// The [`Driver`] of a solution that is being graded. It refuses the commands that need a terminal,
+/// run other lines or open a file.
 struct Solution {
+    /// The number of the script's current line.
     line: u64,
 }
 

@@ -1,5 +1,8 @@
-//! Roles let a script name a node that varies between runs: `@leader`, `@primary:KEY`,
-//! `@replica:KEY` and `@last`.
+//! Roles let a script name a node that varies between runs:
+//!
+//! - `@leader`: the elected leader.
+//! - `@primary:KEY` and `@replica:KEY`: the first and the second replica of the key.
+//! - `@last`: the node of the last `kill`, `pause` or `partition`.
 //!
 //! A role is resolved just before its command runs. Node names never begin with `@`.
 
@@ -34,7 +37,7 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Comma
         }
     }
 
-    // A real session has no journal in which `@last` could be looked up.
+    // Remember the node for `@last`. A simulated session looks it up in its journal instead.
     if let Session::Real { last_faulted, .. } = session
         && let Some(name) = faulted_node(command)
     {
@@ -114,7 +117,8 @@ impl Session {
 }
 
 fn leader(backend: &mut impl Backend) -> Result<String, CommandError> {
-    // This does not wait for a node that is known to be paused.
+    // Prefer `servers`, which only a real store has. It does not wait for a node that is known to
+    // be paused.
     if let Ok(servers) = backend.servers() {
         return Ok(servers.leader()?);
     }

@@ -1,7 +1,10 @@
 //! The data directory of a session.
 //!
-//! A replay starts from a snapshot of the session's initial files, and runs inside a [`rewrite`],
-//! so a crash leaves either the old files or the new ones. After a failure, the session continues
+//! Commands such as `back` rebuild the cluster in a [replay](super::replay): they restore the
+//! *snapshot*, the files with which the session began, and run the earlier commands again.
+//!
+//! That replaces all files of the directory, so it runs inside a *[`rewrite`]*, after which even a
+//! crash leaves either the old files or the new ones. If the replay fails, the session continues
 //! with the old cluster and the old files.
 
 use std::collections::BTreeMap;
@@ -27,9 +30,10 @@ use crate::repl::tracked_disk::TrackedDisk;
 pub struct DataDir {
     pub disk: Arc<TrackedDisk>,
     pub path: PathBuf,
+    /// The thread that fsyncs `disk` periodically.
     _timer: SideThread,
     locked: LockedDir,
-    /// The id of the cluster, if the snapshot is empty.
+    /// The id that the cluster gets if the snapshot is empty. Each replay reuses it.
     new_uid: u64,
     /// The error of a rewrite that was neither committed nor rolled back.
     fatal_error: Option<String>,
@@ -57,8 +61,8 @@ impl DataDir {
         escape::path(&self.path)
     }
 
-    /// Returns the storage for a cluster. The flags `replicas` and `vnodes` must match the
-    /// directory.
+    /// Returns the storage for a cluster. `replicas` and `vnodes` are the command-line flags, if
+    /// given. Opening the cluster fails unless they match the directory.
     pub fn backing(&self, replicas: Option<u8>, vnodes: Option<u16>) -> Backing {
         Backing::Directory { locked: self.locked.clone(), replicas, vnodes, new_uid: self.new_uid }
     }
@@ -68,8 +72,8 @@ impl DataDir {
         self.disk.snapshot().is_empty()
     }
 
-    /// Fails after a rewrite that was neither committed nor rolled back. The next start might
-    /// discard new writes.
+    /// Fails after a rewrite that was neither committed nor rolled back. The next start may still
+    /// roll it back, and would then discard anything that is written now.
     pub fn check_usable(&self) -> Result<(), CommandError> {
         match &self.fatal_error {
             Some(why) => Err(CommandError::UndoFailed { why: why.clone() }),
@@ -77,7 +81,7 @@ impl DataDir {
         }
     }
 
-    /// Returns a copy of the snapshot in memory.
+    /// Returns a copy of the snapshot in memory, for a replay that leaves the directory alone.
     pub fn scratch_copy(&self, interrupt: &CtrlC) -> Result<Backing, ReplayError> {
         let copy = MemoryDisk::new();
         self.restore(&copy, interrupt)?;
@@ -117,7 +121,8 @@ impl DataDir {
         Ok(built)
     }
 
-    /// Moves the files aside, and keeps those that `build` writes if it succeeds.
+    /// Moves the old files aside, and runs `build`, which writes new ones. Keeps the new files if
+    /// `build` succeeds, and otherwise moves the old ones back.
     fn rewrite<T>(
         &mut self,
         node_names: &[String],
@@ -136,7 +141,8 @@ impl DataDir {
         })?;
         self.check_only_own_directories(node_names)?;
 
-        // Start without an error, so that any error belongs to the new files.
+        // The disk remembers its first write error. Set that error aside, so that any error from
+        // here on belongs to the new files.
         let old_error = disk.replace_error(None);
         let old_files = disk.close_files();
         let result = self.build_and_commit(build);
@@ -202,6 +208,8 @@ impl DataDir {
     }
 }
 
+/// Moves the old files back after a failed rewrite. That is impossible if the rewrite has failed
+/// after its commit point.
 fn roll_back(disk: &dyn Disk) -> io::Result<()> {
     if rewrite::is_committed(disk)? {
         return Err(io::Error::other("the directory could not be synced"));

@@ -1,8 +1,12 @@
-//! Keeps the bytes that `load` and `latency file:` read, so that a replay never opens their files.
+//! Keeps the bytes that `load` and `latency file:` read, so that a replay of these commands never
+//! opens their files.
 //!
 //! The bytes are copied as the command consumes them, because a pipe may never end, and a huge file
 //! may be refused at its first line. If the copy fails, the command continues, but the session can
 //! no longer be replayed.
+//!
+//! A command opens its file with [`Inputs::open`]. Afterwards [`Inputs::finish`] returns the bytes
+//! that it has read, and a replay reads them through [`reopen`].
 
 use std::cell::RefCell;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -12,14 +16,16 @@ use std::rc::Rc;
 use crate::command::files::{self, InputFile};
 use crate::repl::spool::{Spool, SpoolReader};
 
-/// The input of all commands in a journal. They share one spool, to use only one file descriptor.
+/// The input of all commands of a session. They share one [`Spool`], an append-only temporary file,
+/// to use only one file descriptor.
 pub struct Inputs(Rc<RefCell<Copier>>);
 
 struct Copier {
-    /// The first error replaces the writer.
+    /// The writer, or the first error, after which nothing more is copied.
     writer: io::Result<BufWriter<Spool>>,
     /// The offset of the running command's input, once the command has opened its file.
     start: Option<u64>,
+    /// True if the running command has read its file to the end.
     reached_end: bool,
 }
 
@@ -90,7 +96,8 @@ pub fn reopen(input: Option<KeptInput>) -> io::Result<InputFile> {
 
 impl Read for KeptInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // On another ring, a load that failed may get further. It must not claim to be complete.
+        // Suppose that a `load` failed halfway, so only half of its file was kept. A replay on
+        // another ring may get further, and must not take the end of the copy for that of the file.
         if self.bytes.remaining() == 0 && !self.reached_end {
             return Err(not_kept());
         }
@@ -106,7 +113,8 @@ impl BufRead for Tee {
     }
 
     fn consume(&mut self, count: usize) {
-        // With an empty buffer, `fill_buf` would wait for more input.
+        // The `fill_buf` below returns the bytes to copy. But if the buffer is empty, it would wait
+        // for more input.
         if count == 0 {
             return;
         }

@@ -1,4 +1,5 @@
-//! The journal: everything that was typed in a session, and a cursor.
+//! The journal: everything that was typed in a session, and a cursor. `back`, `goto` and `redo`
+//! move the cursor, and *replay* the entries before it on a new cluster.
 //!
 //! ```text
 //!                        cursor
@@ -6,9 +7,13 @@
 //! detour:                  +-- back 2  get a         <- typed since; `redo` drops them
 //! ```
 //!
-//! The cluster has run the *past*: the entries before the cursor, and then the detour. The next
-//! change discards the undone entries, and the detour takes their place. A `goto` into a command
-//! leaves that command undone, and starts the detour with a copy that stops early.
+//! While there are undone entries, new entries go to the *detour*, so that the user can look around
+//! and still `redo`. The cluster has run the *past*: the entries before the cursor, and then the
+//! detour. The next command that [changes](Impact::Change) the cluster discards the undone entries,
+//! and the detour takes their place.
+//!
+//! A `goto` to a time in the middle of a command leaves that command undone, and starts the detour
+//! with a copy of it that [stops](Stop) at that time.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,9 +31,10 @@ use crate::repl::input::{LostStep, Typed, entered_by};
 #[derive(Default)]
 pub struct Journal {
     entries: Vec<Entry>,
+    /// The number of `entries` that are not undone.
     cursor: usize,
     detour: Vec<Entry>,
-    /// The number of entries that cannot be undone.
+    /// The number of entries at the start that cannot be undone, such as those of a lesson.
     checkpoint: usize,
     last_id: u64,
     /// The approximate size of all entries.
@@ -44,6 +50,7 @@ pub struct Entry {
     /// The statement. A paragraph has none.
     pub typed: Option<Typed>,
     pub action: Action,
+    /// `None` if the action runs to its end.
     pub stop: Option<Stop>,
     /// The bytes that the action has read from a file or a pipe.
     pub input: Option<KeptInput>,
@@ -61,7 +68,7 @@ pub enum Action {
     Execute(Command, Effect),
     /// Sends the reads of a `dump`, but writes no file.
     ReadAll(RequestOptions),
-    /// Spoils the transaction that a refused statement belonged to.
+    /// Spoils the transaction that a refused statement belonged to, so that it cannot commit.
     Spoil(LostStep),
     /// `config vnodes`. The last of these decides the ring of the whole replay.
     SetVnodes(u16),
@@ -70,13 +77,13 @@ pub enum Action {
 /// The point at which a command ends early.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Stop {
-    /// Ctrl-C was noticed at this poll.
+    /// The command noticed Ctrl-C at this check for an interrupt, counted from 0.
     Poll(u64),
     /// `goto` stopped the command this long after its start.
     After(Duration),
 }
 
-/// The effects of running an entry. They depend on the ring.
+/// The effects of running an entry. A replay on another ring may give it another outcome.
 #[derive(Clone, Copy, Default)]
 pub struct Outcome {
     pub began: Time,
@@ -89,7 +96,8 @@ pub struct Outcome {
     pub fingerprint: Option<Fingerprint>,
 }
 
-/// The event hash after an entry. A replay on the same ring must reach the same hash.
+/// The hash of all simulated events up to the end of an entry. A replay on the same ring must reach
+/// the same hash.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Fingerprint {
     pub ring: RingShape,
@@ -99,20 +107,22 @@ pub struct Fingerprint {
 /// The extent of an entry's effects. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Impact {
-    /// An inspection, which only a recording needs.
+    /// No effect, as with an inspection. A replay skips the entry, unless it uses another ring or
+    /// makes a recording for the page.
     #[default]
     None,
-    /// A read or a refusal, which may change caches and counters. A replay needs it, and `back`
-    /// names it.
+    /// A read or a refusal, which may change caches and counters. A replay must run it, and `back`
+    /// lists it among the undone commands.
     Read,
     /// A write that has certainly failed, or a read or a refusal that has changed a transaction.
-    /// `back` counts it.
+    /// `back N` counts it as one of its N commands.
     Attempt,
     /// A change, which discards the undone entries.
     Change,
 }
 
-/// The part of a result that should not depend on the ring.
+/// The part of a result that should not depend on the ring. A replay on another ring compares it,
+/// to tell the user which results differ.
 #[derive(Clone, Copy, PartialEq, Default)]
 pub struct ResultDigest {
     pub has_failed: bool,
@@ -173,6 +183,7 @@ impl Journal {
     pub fn describe_undone(&self) -> Option<String> {
         let first = self.undone().iter().find(|entry| entry.outcome.impact > Impact::None)?;
         Some(match missing_commands(self.undone(), &self.detour).len() {
+            // A `goto` has stopped the only undone command, so the detour has a copy of it.
             0 => format!("the rest of `{}`", first.short_text()),
             count => counted(count as u64, "undone command"),
         })
@@ -187,7 +198,8 @@ impl Journal {
 
     /// Discards the undone entries, and moves the detour into their place.
     pub fn discard_undone(&mut self) {
-        // A journal that has missed an entry must stay full.
+        // A full journal may have dropped entries. It must stay full, so that nobody takes its past
+        // for complete.
         if !self.is_full() {
             self.bytes -= self.undone().iter().map(Entry::bytes).sum::<usize>();
         }
@@ -246,14 +258,15 @@ impl Entry {
         escape::abbreviated(self.text().as_bytes())
     }
 
-    /// Returns the time at which `goto` stopped the entry. On a different ring it may have finished
-    /// earlier.
+    /// Returns the time at which `goto` stopped the entry. Returns `None` if it finished before its
+    /// stop, as it may in a replay on another ring.
     pub fn stopped_at(&self) -> Option<Time> {
         let Outcome { began, ended, .. } = self.outcome;
         let is_stopped = self.stop == Some(Stop::After(ended.since(began)));
         if is_stopped { Some(ended) } else { None }
     }
 
+    /// Returns the number that `config vnodes` has set, if this entry is that command.
     pub fn vnodes(&self) -> Option<u16> {
         if let Action::SetVnodes(vnodes) = self.action { Some(vnodes) } else { None }
     }

@@ -1,4 +1,5 @@
-//! The result of a command, as a recording shows it.
+//! The *narration* of a recording: each command and its output, as text. The *page* that plays the
+//! recording in a browser shows them beside the cluster's own events.
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::AdminResult;
@@ -9,11 +10,11 @@ use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
 
-/// The part of a recording that the cluster does not produce itself.
+/// The events that show the result of one command.
 #[derive(Clone, Default)]
 pub struct Narration {
     pub events: Vec<RecordedEvent>,
-    /// The new picture, if it changes.
+    /// The picture that `save FILE.svg` writes from now on. `None` keeps the previous one.
     pub picture: Option<Picture>,
 }
 
@@ -24,6 +25,7 @@ pub enum Picture {
     Ring(Option<Vec<u8>>),
     /// The last join or removal.
     Movement,
+    /// A finished drawing: the diagram of an `explain`, or the plots of `clients`.
     Svg(String),
 }
 
@@ -37,12 +39,13 @@ impl Narration {
         Narration { events, picture: response.and_then(picture) }
     }
 
-    /// Returns its approximate size.
+    /// Returns the size of the events as JSON.
     pub fn bytes(&self) -> usize {
         page::json(&self.events).len()
     }
 }
 
+/// Returns the event that shows a command as it was typed.
 pub fn command(text: &str) -> RecordedEvent {
     RecordedEvent::Command { text: cut(text) }
 }
@@ -58,7 +61,7 @@ fn focus(response: &Response) -> Option<RecordedEvent> {
     Some(RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) })
 }
 
-/// Renders a result without wrapping, which the page does itself.
+/// Returns the event that shows a result. The page wraps the lines itself.
 fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
     let style = TextStyle::default();
     let (bytes, plots) = match result {
@@ -78,6 +81,7 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
     RecordedEvent::Answer { text: cut(escape::lines(&bytes).trim_end()), ok, plots }
 }
 
+/// Returns the picture that illustrates a response, if there is one.
 fn picture(response: &Response) -> Option<Picture> {
     Some(match response {
         Response::Ring { key, .. } => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),

@@ -1,5 +1,15 @@
 //! Runs journal entries on a cluster. A typed command and its replay take the same path, so they
 //! have the same effects and make the same recording.
+//!
+//! The [journal](super::journal) has an [`Entry`] for each statement of the session. To go back in
+//! time, the session replays the entries on a new cluster. Playing an entry has three steps:
+//!
+//! 1. [`Player::begin`] tells the cluster where to stop, if Ctrl-C or `goto` cut the entry short.
+//! 2. The entry's action runs. Its [`Impact`] notes how much it has affected the cluster.
+//! 3. [`Player::end`] completes the entry's outcome, and *narrates* the response: it adds the
+//!    response to the recording of the session, if there is one.
+//!
+//! A step that fails inside a transaction *spoils* it: the transaction can then no longer commit.
 
 use std::hash::{Hash, Hasher};
 use std::iter;
@@ -27,25 +37,26 @@ use crate::repl::{CtrlC, verdict};
 /// The state that a replay rebuilds.
 pub struct Player {
     pub cluster: Cluster,
-    /// Updated only while the cluster is recording.
+    /// The picture that `save FILE.svg` writes. Updated only while the cluster is recording.
     pub picture: Picture,
-    /// The reports that the driver has not taken yet.
+    /// The notes and the results of background work that the user has not been shown yet.
     pub reports: Vec<Report>,
 }
 
 impl Player {
+    /// Opens the cluster, and waits for it to start up.
     pub fn open(
         config: ClusterConfig,
         test_options: TestOptions,
         backing: Backing,
-        records: bool,
+        is_recording: bool,
         interrupt: &CtrlC,
     ) -> Result<(Player, OpenReport), Error> {
         let (mut cluster, opened) =
             Cluster::open_with(config, test_options, backing, interrupt.flag())?;
         cluster.await_effects();
         cluster.records().start_history();
-        if records {
+        if is_recording {
             cluster.records().start_recording();
         }
         Ok((Player { cluster, picture: Picture::Ring(None), reports: Vec::new() }, opened))
@@ -61,12 +72,13 @@ impl Player {
         if let Action::Execute(command, effect) = entry.action.clone() {
             let input = entry.input.clone();
             let open_input = |_: &Path| inputs::reopen(input.clone());
-            // The entry's outcome keeps all that a replay needs of the result.
+            // The result can be dropped, because `play_command` summarises it in the outcome.
             let _ = self.play_command(entry, &command, effect, &open_input, progress);
             return;
         }
 
-        self.begin(entry, true);
+        let may_stop = true;
+        self.begin(entry, may_stop);
         entry.outcome.impact = match &entry.action {
             Action::ReadAll(options) => {
                 command::repeat_dump(&mut self.cluster, options);
@@ -76,6 +88,7 @@ impl Player {
             Action::Spoil(step) => {
                 let was_spoiled = self.cluster.transactions().failed_step().is_some();
                 entry.outcome.spoiled = self.spoil(step);
+                // Only the first failed step changes a transaction.
                 match entry.outcome.spoiled {
                     None => Impact::None,
                     Some(_) if was_spoiled => Impact::Read,
@@ -100,7 +113,8 @@ impl Player {
         // Never stop a transaction step halfway, or the commit could apply a partial transaction.
         let is_step =
             matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
-        self.begin(entry, !is_step);
+        let may_stop = !is_step;
+        self.begin(entry, may_stop);
 
         // The impact is found by comparing the state before and after the command.
         let hash_before = self.cluster.inspect().event_hash();
@@ -128,7 +142,7 @@ impl Player {
             self.cluster.inspect().add_late_replicas(report);
         }
 
-        // A failed step spoils its transaction, so that the other steps cannot commit without it.
+        // Spoil the transaction of a failed step, so that the other steps cannot commit without it.
         entry.outcome.spoiled = None;
         if let Err(error) = &result
             && let Some(step) = LostStep::from_command(command, entry.text(), error)
@@ -137,24 +151,22 @@ impl Player {
         }
         entry.outcome.result = digest(&result);
 
+        // Find the impact. A command that has changed a transaction is at least an `Attempt`.
         let has_played = self.cluster.now() != entry.outcome.began
             || self.cluster.inspect().event_hash() != hash_before;
         entry.outcome.impact = impact(effect, &result, has_played);
         if self.cluster.transactions().changes() != changes_before {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
         }
-        // Aborting a spoiled transaction must not discard the redo history.
+        // A `Change` would discard the commands that `redo` can restore. Aborting a spoiled
+        // transaction must not do that.
         if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. }))
         {
             entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
         }
 
-        // Record where a replay must stop. A `dump` always gets a stop, because a file error may
-        // have cut it short.
-        let (stop_poll, polls) = self.cluster.session().stopped();
         if entry.stop.is_none() {
-            let is_dump = matches!(command, Command::Bulk(BulkCommand::Dump { .. }));
-            entry.stop = if is_dump { Some(Stop::Poll(polls)) } else { stop_poll.map(Stop::Poll) };
+            entry.stop = self.replay_stop(command);
         }
 
         // A command that `goto` has cut off has no response to record.
@@ -163,7 +175,19 @@ impl Player {
         result
     }
 
-    /// Starts an entry. It runs to completion unless `may_stop` is set.
+    /// Returns where a replay of the `command` that has just run must stop, or `None` to run it to
+    /// its end. A running command *polls* for Ctrl-C, and the stop is the number of such a poll.
+    fn replay_stop(&mut self, command: &Command) -> Option<Stop> {
+        // A file error may have cut a `dump` short. Its replay writes no file and would read on, so
+        // it always stops after the same number of polls.
+        if let Command::Bulk(BulkCommand::Dump { .. }) = command {
+            return Some(Stop::Poll(self.cluster.session().poll_count()));
+        }
+        self.cluster.session().stop_poll().map(Stop::Poll)
+    }
+
+    /// Starts an entry, and narrates its statement. The entry's [`Stop`] applies only if `may_stop`
+    /// is set.
     pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
         if let Some(typed) = &entry.typed {
             self.cluster.records().narrate(|| narration::command(&typed.text));
@@ -179,8 +203,10 @@ impl Player {
         self.cluster.session().begin_command(stop_at);
     }
 
-    /// Completes the outcome of an entry, and records its response.
+    /// Completes the outcome of an entry, and narrates its response: the one that the entry has
+    /// kept, or else `result`.
     pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
+        // Clear the entry's stop, so that it does not interrupt later work.
         self.cluster.session().begin_command(None);
         entry.outcome.ended = self.cluster.now();
         let event_hash = self.cluster.inspect().event_hash();
@@ -201,8 +227,10 @@ impl Player {
         self.report(ended);
     }
 
-    /// Takes the reports of background work that has finished.
+    /// Takes the reports of background work that has finished: requests that `goto` left in flight,
+    /// a ring change, simulated clients, and restored nodes.
     pub fn take_ended(&mut self) -> Vec<Report> {
+        // Each item is the name of a command, with its result.
         let mut ended: Vec<_> = iter::from_fn(|| command::take_ended(&mut self.cluster)).collect();
 
         // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
@@ -232,7 +260,7 @@ impl Player {
         ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
 
-    /// Records the `ended` reports, and queues them for the driver.
+    /// Narrates the `ended` reports, and queues them to be shown.
     pub fn report(&mut self, ended: Vec<Report>) {
         for report in ended {
             if let Report::Ended(_, result) = &report {
@@ -285,8 +313,8 @@ impl Player {
 
 /// Classifies a command's impact. `has_played` is true if time passed or an event ran.
 fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
-    // `back` must name the steps that a spoiled transaction has refused, so that the user repeats
-    // them.
+    // A spoiled transaction has refused this step. Count it as a `Read`, so that `back` lists it
+    // among the undone commands and the user knows to repeat it.
     if let Err(error) = result
         && error.code() == Some(ErrorCode::StepFailed)
     {
@@ -301,14 +329,17 @@ fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
         return Impact::Read;
     }
 
-    // The command could have changed the cluster, unless it has certainly failed.
+    // The command writes or lets time pass. It is a `Change` unless it has certainly failed.
     match result {
+        // It was refused before anything ran.
         Err(_) if !has_played => Impact::Read,
+        // It ran, but its error says that nothing was changed.
         Err(error @ (CommandError::Cluster { .. } | CommandError::Session(_)))
             if error.diagnostic().says_unchanged =>
         {
             Impact::Attempt
         }
+        // Its response reports a failure, and nothing ran.
         Ok(response) if !response.ok() && !has_played => Impact::Attempt,
         _ => Impact::Change,
     }
@@ -345,5 +376,6 @@ fn digest(result: &CommandResult) -> ResultDigest {
     ResultDigest { has_failed: !response.ok(), code: None, values: hasher.finish() }
 }
 
-/// Further puts that end during the same command are only counted.
+/// Of the background requests that end during one command, this many are always shown. Puts beyond
+/// them are only counted.
 const MAX_SHOWN_REQUESTS: usize = 3;

@@ -1,8 +1,9 @@
-//! Rebuilds a cluster from journal entries.
+//! Rebuilds a cluster by running the entries of the [journal](super::journal) again.
 //!
-//! A run is determined by its seed, initial files and commands. After each entry, the event hash
-//! verifies that the replay is exact. On a different ring that check is skipped, and the entries
-//! get new outcomes.
+//! A run is determined by its seed, initial files and commands. An entry that has run has a
+//! *fingerprint*: the hash of all events up to its end, and the ring's settings. The replay must
+//! reach the same hash. If the ring's settings have changed, as after `config vnodes`, that check
+//! is skipped, and the entries get new outcomes.
 
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
@@ -19,25 +20,24 @@ pub enum ReplayError {
     Interrupted,
     /// `goto` targets a command that cannot be stopped partway.
     CannotStop,
-    Impossible {
-        why: String,
-        remedy: String,
-    },
+    /// The cluster cannot be rebuilt. `why` and `remedy` are shown to the user.
+    Impossible { why: String, remedy: String },
     /// The disk failed while the files were being replaced.
     DirectoryLost(String),
 }
 
-/// Opens a cluster, runs `entries` on it, and updates their outcomes.
+/// Opens a cluster, runs `entries` on it, and updates their outcomes. If `is_recording`, the
+/// cluster records its events for the web page.
 pub fn replay(
     config: ClusterConfig,
     test_options: &TestOptions,
     backing: Backing,
-    records: bool,
+    is_recording: bool,
     entries: &mut [Entry],
     interrupt: &CtrlC,
     progress: &mut dyn Progress,
 ) -> Result<Player, ReplayError> {
-    let opened = Player::open(config, test_options.clone(), backing, records, interrupt);
+    let opened = Player::open(config, test_options.clone(), backing, is_recording, interrupt);
     // Check this first, because an interrupt can make opening fail with an unrelated error.
     check_interrupt(interrupt)?;
     let (mut player, _) = opened.map_err(|error| {
@@ -49,12 +49,12 @@ pub fn replay(
         let expected = entry.outcome.fingerprint;
         let is_same_ring = expected.is_some_and(|expected| expected.ring == player.ring());
         // A command that changed nothing matters only to a recording.
-        if is_same_ring && entry.outcome.impact == Impact::None && !records {
+        if is_same_ring && entry.outcome.impact == Impact::None && !is_recording {
             continue;
         }
 
         player.play(entry, &mut |milestone| progress.show(milestone));
-        // These were reported when they first happened.
+        // The user saw these reports when the entry first ran.
         player.reports.clear();
         check_interrupt(interrupt)?;
 
@@ -64,7 +64,8 @@ pub fn replay(
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
 
-        // `goto` adds a copy of the running command that must stop early. Check that it did.
+        // To reach a time in the middle of a command, `goto` adds a copy of the entry with a
+        // `stop`. That copy has no fingerprint yet. Check that it really has stopped early.
         let is_new_stop = expected.is_none() && entry.stop.is_some();
         if is_new_stop && (entry.stopped_at().is_none() || is_lost_by_stop(entry, &player)) {
             return Err(ReplayError::CannotStop);
@@ -73,8 +74,8 @@ pub fn replay(
     Ok(player)
 }
 
-/// Returns true for a stopped admin command that does not continue in the background, because it
-/// had not started a ring change yet.
+/// Returns true for an admin command that was stopped before it had begun its ring change. A begun
+/// change would continue in the background, but this command is lost.
 fn is_lost_by_stop(entry: &Entry, player: &Player) -> bool {
     matches!(entry.action, Action::Execute(Command::Operator(_), _))
         && entry.outcome.result.has_failed

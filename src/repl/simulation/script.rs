@@ -1,4 +1,15 @@
-//! Writes the journal as a script, noting anything that prevents an exact replay.
+//! Writes the [journal](super::journal) of a session as a script, for `save FILE.kvsim`:
+//!
+//! ```text
+//! # with: --nodes 3 --replicas 3 --vnodes 128 --seed 7
+//! put apple red
+//! kill node1
+//! get apple
+//! # event hash a8e69369ed5f9fc0
+//! ```
+//!
+//! An exact replay ends with the same event hash. A *caveat* is a reason why the replay may differ
+//! from the session. Each becomes a `# note:` line before the hash.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +27,13 @@ use crate::command::escape;
 use crate::command::numbers::duration_literal;
 use crate::repl::save::SavedScript;
 
+/// Returns the script that repeats the session up to its current state, without undone commands.
 pub fn write(simulation: &Simulation) -> SavedScript {
     let Simulation { initial_config, recovered_members, journal, player, .. } = simulation;
     let mut caveats = flag_caveats(initial_config);
     caveats.extend(session_caveats(simulation));
     let mut text = if has_zones(recovered_members) {
-        joins(initial_config, recovered_members)
+        header_with_joins(initial_config, recovered_members)
     } else {
         header(initial_config)
     };
@@ -42,8 +54,10 @@ pub fn write(simulation: &Simulation) -> SavedScript {
             continue;
         };
 
-        // A command that `goto` stopped is followed by that `goto`. Its time is only valid on the
-        // session's final ring.
+        // `goto` stopped this command halfway, so the script runs it and then goes back to that
+        // time. But `config vnodes` replays the whole session on another ring, which changes its
+        // timing, and the time is from the last replay. So first switch to the session's final
+        // `vnodes`.
         if vnodes != player.ring().vnodes {
             vnodes = player.ring().vnodes;
             text += &format!("config vnodes {vnodes}{comment}\n");
@@ -71,6 +85,7 @@ fn session_caveats(simulation: &Simulation) -> Vec<String> {
             caveats.push(caveat.to_owned());
         }
     }
+    // The journal has failed to keep a copy of a file that a command read.
     if simulation.journal.inputs.error().is_some() {
         let caveat = "the script works only while the files that it reads are unchanged";
         caveats.push(caveat.to_owned());
@@ -85,7 +100,9 @@ fn session_caveats(simulation: &Simulation) -> Vec<String> {
 
 /// Returns the line that repeats an entry, or `None` if the script does not need it.
 fn line(entry: &Entry) -> Option<String> {
-    if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None {
+    let has_failed_without_effect =
+        entry.outcome.result.has_failed && entry.outcome.impact == Impact::None;
+    if has_failed_without_effect {
         return None;
     }
     match &entry.action {
@@ -94,7 +111,8 @@ fn line(entry: &Entry) -> Option<String> {
             Some(entry.text().to_owned())
         }
         Action::Spoil(step) => {
-            // The original step might succeed in a script, so emit a placeholder that always fails.
+            // This step failed, which spoils a transaction: it can no longer commit. In a script
+            // the step might succeed, so write a line that always fails to the same effect.
             let word = escape::quoted(format!("failed: {}", step.text()).as_bytes());
             Some(match entry.outcome.spoiled? {
                 Spoils::Current => word,
@@ -108,8 +126,10 @@ fn line(entry: &Entry) -> Option<String> {
 /// Returns the reason why the line of an entry may behave differently in the script.
 fn caveat(entry: &Entry) -> Option<String> {
     let problem = match entry.action {
+        // `ReadAll` is a `dump`. A dump to standard output (`-`) creates no file.
         Action::ReadAll(_) if entry.text().split(' ').any(|word| word == "-") => return None,
         Action::ReadAll(_) => "fails while its file exists",
+        // The user pressed Ctrl-C.
         Action::Execute(..) if matches!(entry.stop, Some(Stop::Poll(_))) => {
             "was stopped, and the script runs it to its end"
         }
@@ -132,7 +152,7 @@ fn header(config: &ClusterConfig) -> String {
     if config.latency != defaults.latency {
         text += &format!(" --latency {}", config.latency);
     }
-    for setting in super::stored_settings::unusual(config) {
+    for setting in super::stored_settings::non_default(config) {
         text += &format!(" --{setting}");
     }
     text += &format!("{}\n", CapacityFlags::from_config(config));
@@ -142,9 +162,9 @@ fn header(config: &ClusterConfig) -> String {
     text
 }
 
-/// Returns the start of a script that adds `members` one by one, because `--zones` cannot describe
-/// all that a data directory may hold.
-fn joins(config: &ClusterConfig, members: &[Member]) -> String {
+/// Returns the header of an empty cluster, and an `addnode` for each of the `members`. A data
+/// directory may hold members in zones that `--zones` cannot describe.
+fn header_with_joins(config: &ClusterConfig, members: &[Member]) -> String {
     let empty = ClusterConfig { nodes: 0, zones: ZoneLayout::default(), ..config.clone() };
     let mut text = header(&empty);
     for Member { name, vnodes, zone, .. } in members {

@@ -13,17 +13,17 @@ use crate::command::settings;
 
 const STORED: [SettingName; 2] = [SettingName::Sync, SettingName::CacheEntries];
 
-/// Applies the stored settings, unless `flags` override them. Returns a warning if the file is
-/// corrupt.
+/// Applies the stored settings to `config`, except those that command-line flags have set. Returns
+/// a warning if the file is corrupt.
 pub fn load(
     disk: &dyn Disk,
-    flags: &[SettingName],
+    set_by_flags: &[SettingName],
     config: &mut ClusterConfig,
 ) -> Result<Option<String>, StorageError> {
     let mut warning = None;
     for line in Note::Settings.read(disk)?.lines() {
         match parse(line) {
-            Some(setting) if flags.contains(&setting.name()) => {}
+            Some(setting) if set_by_flags.contains(&setting.name()) => {}
             Some(Setting::Sync(policy)) => config.sync = policy,
             Some(Setting::CacheEntries(entries)) => config.cache_entries = entries,
             _ => {
@@ -37,7 +37,7 @@ pub fn load(
     Ok(warning.map(str::to_owned))
 }
 
-/// Stores a setting durably. Returns false for a session-only setting.
+/// Stores a setting durably. Returns false, and writes nothing, unless it is one of [`STORED`].
 pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
     if !STORED.contains(&setting.name()) {
         return Ok(false);
@@ -52,8 +52,8 @@ pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Returns `NAME VALUE` for each of these settings that differs from its default.
-pub fn unusual(config: &ClusterConfig) -> Vec<String> {
+/// Returns `NAME VALUE` for each [`STORED`] setting that differs from its default in `config`.
+pub fn non_default(config: &ClusterConfig) -> Vec<String> {
     let values = |config: &ClusterConfig| {
         [Setting::Sync(config.sync), Setting::CacheEntries(config.cache_entries)]
     };

@@ -3,7 +3,16 @@
 //!
 //! Nothing is ever reversed. The *past* is the list of entries that the cluster has run (see the
 //! [journal](super::journal)), and a new cluster that runs a shorter or longer list arrives at the
-//! wanted state. `back` and `redo` count only *changes*, and take the reads between them along.
+//! wanted state. `back` and `redo` count only *changes*, and take the reads between them along:
+//!
+//! ```text
+//! past:          put a | get a | put b | get b
+//! after `back`:  put a | get a                   undone: put b | get b
+//! ```
+//!
+//! The *checkpoint* is the number of entries at the start of the past that cannot be undone. The
+//! *detour* holds the entries that have run since an undo, and that `redo` drops. `config vnodes`
+//! applies to the whole past: the last such entry decides the ring on which a replay starts.
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
@@ -30,13 +39,13 @@ impl Simulation {
 
         let past = self.past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
-        let Some(&first) = changes.iter().nth_back(count - 1) else {
+        let Some(&first_undone) = changes.iter().nth_back(count - 1) else {
             return Err(
                 UsageError::NothingToUndo { requested: count, available: changes.len() }.into()
             );
         };
 
-        self.undo(&past, first, [], progress).map_err(cannot_go_back)?;
+        self.undo(&past, first_undone, [], progress).map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
     }
 
@@ -59,7 +68,7 @@ impl Simulation {
         Ok(self.went_back(&past))
     }
 
-    /// Replays the next `count` undone changes, or all that was undone.
+    /// Replays the next `count` undone changes. Without `count`, replays all that was undone.
     pub fn redo(&mut self, count: Option<usize>, progress: &mut dyn Progress) -> CommandResult {
         self.stop_time();
         if count == Some(0) {
@@ -68,7 +77,7 @@ impl Simulation {
 
         let undone = self.journal.undone();
         let changes = changes(undone, 0);
-        // `goto` may have undone only reads.
+        // If `goto` has undone only reads, they count as one change, so that they can be redone.
         let available = if undone.is_empty() { 0 } else { changes.len().max(1) };
         let count = count.unwrap_or(available).max(1);
         if count > available {
@@ -89,8 +98,10 @@ impl Simulation {
         Ok(self.travelled(Direction::Forward, commands))
     }
 
-    /// Blocks time travel inside a transaction whose `begin` failed since the last undo. `redo`
-    /// could not restore the transaction, so its remaining steps would run non-atomically.
+    /// Refuses time travel while the user is in a transaction whose `begin` failed in the detour.
+    ///
+    /// Such a transaction stays open so that its steps fail too. Time travel could drop the `begin`
+    /// with the detour, and the remaining steps would then run as separate requests.
     fn check_may_travel(&self) -> Result<(), ReplayError> {
         if let Some(begin) = self.journal.failed_begin()
             && self.cluster().transactions().failed_step().is_some()
@@ -136,6 +147,7 @@ impl Simulation {
             return None;
         }
 
+        // A command is undone, in whole or in part, if it ends after `time` or begins right then.
         let later_entries = self
             .journal
             .past()
@@ -148,8 +160,8 @@ impl Simulation {
         Some(format!("Undo {commands}? This also changes the data in {directory}."))
     }
 
-    /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and
-    /// at `time`.
+    /// Goes back to a point that the user has chosen on the web page's timeline. The point is at
+    /// `time`, after the first `commands` commands of the page's recording.
     ///
     /// Returns a summary of what was undone, unless that point is the present.
     pub fn continue_from(
@@ -160,14 +172,16 @@ impl Simulation {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;
 
-        // Find the first entry to undo. A long recording has dropped its first commands, so count
-        // from the end.
+        // Count the commands after that point. A long recording has dropped its first commands, so
+        // it lines up with the journal only at the end.
         let events = self.recording().events;
         let recorded_commands = events
             .iter()
             .filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }))
             .count();
         let later_commands = recorded_commands.saturating_sub(commands);
+
+        // Find the entry of the first of those commands. Entries that are only text do not count.
         let statements: Vec<usize> =
             (0..past.len()).filter(|index| past[*index].typed.is_some()).collect();
         let first_later = statements.len().saturating_sub(later_commands);
@@ -182,7 +196,8 @@ impl Simulation {
         let kept = self.journal.past().filter(|entry| entry.typed.is_some()).count();
         let dropped = statements.len() - kept;
 
-        // A command that was stopped halfway is shown with the `goto` that would stop it there.
+        // If the last command was stopped halfway, add a `goto` entry that shows where. The entry
+        // has no action, because the stopped command itself remembers when to stop.
         let now = self.cluster().now().since_start();
         if self.journal.past().next_back().is_some_and(|last| last.stopped_at().is_some()) {
             self.add(Entry::new(format!("goto {}", duration_literal(now)).into(), Action::Nothing));
@@ -202,7 +217,7 @@ impl Simulation {
         self.journal.set_checkpoint();
     }
 
-    /// Discards the commands since the checkpoint. Returns false if they have changed nothing.
+    /// Discards the commands since the checkpoint. Returns true if any of them had an effect.
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
         self.stop_time();
         let mut past = self.past().map_err(cannot_go_back)?;
@@ -254,7 +269,7 @@ impl Simulation {
         Ok(notes)
     }
 
-    /// Returns a copy of the past, unless the journal is incomplete.
+    /// Returns a copy of the past. Fails if the journal has not kept all that a replay needs.
     pub(super) fn past(&self) -> Result<Vec<Entry>, ReplayError> {
         if self.journal.is_full() {
             let why =
@@ -283,8 +298,8 @@ impl Simulation {
         }
     }
 
-    /// Undoes the entries from `end` on, and all that happened after `time`. Returns false if there
-    /// is nothing to undo.
+    /// Undoes `past[end..]`, and whatever the earlier entries did after `time`. Returns false if
+    /// there is nothing to undo.
     fn undo_after(
         &mut self,
         past: &[Entry],
@@ -297,13 +312,15 @@ impl Simulation {
         let kept_count = ended_count.max(self.journal.checkpoint());
         let Some(first_undone) = past.get(kept_count) else { return Ok(false) };
 
-        // Repeat the last `config vnodes`, because `time` is only valid on the current ring.
+        // Undoing a `config vnodes` would replay the past on another ring, where commands take
+        // different times and `time` is a different point. So repeat the last one in the detour.
         let last_set_vnodes = past[kept_count..].iter().rfind(|entry| entry.vnodes().is_some());
         let set_vnodes = last_set_vnodes.map(Entry::without_outcome);
 
         // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
         let began = first_undone.outcome.began;
-        if kept_count < end && began < time {
+        let was_running = kept_count < end && began < time;
+        if was_running {
             let stop = Some(Stop::After(time.since(began)));
             let mut detour = vec![Entry { stop, ..first_undone.without_outcome() }];
             detour.extend(set_vnodes.clone());
@@ -317,11 +334,11 @@ impl Simulation {
         Ok(true)
     }
 
-    /// Replays the first `count` entries, then `detour`. Fails if the rest could not be redone.
+    /// Undoes `past[kept_count..]`, by replaying the entries before it and then `detour`.
     fn undo(
         &mut self,
         past: &[Entry],
-        count: usize,
+        kept_count: usize,
         detour: impl IntoIterator<Item = Entry>,
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
@@ -335,8 +352,9 @@ impl Simulation {
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
 
-        let past: Vec<_> = past[..count].iter().cloned().chain(detour).collect();
-        let cursor = count.min(self.journal.done().len());
+        let past: Vec<_> = past[..kept_count].iter().cloned().chain(detour).collect();
+        // Kept entries that belong to an earlier detour stay in the detour, after the cursor.
+        let cursor = kept_count.min(self.journal.done().len());
         self.rebuild(self.config_for(&past), cursor, past, progress)
     }
 
@@ -412,6 +430,7 @@ fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
     (first..entries.len()).filter(|index| is_change(&entries[*index])).collect()
 }
 
+/// Returns true for an entry that changed something or tried to, such as a write that failed.
 fn is_change(entry: &Entry) -> bool {
     entry.outcome.impact >= Impact::Attempt
 }

@@ -1,5 +1,9 @@
 //! Serves one connection: hyper parses each request, and this module validates it and passes it to
 //! the router.
+//!
+//! [`serve`] runs the connection. Each request then passes through [`Client::respond`] (its *head*,
+//! the request line and headers, must be valid), [`route`] (its origin and target node must be
+//! right) and [`call_within_memory`] (its body must fit the memory budget).
 
 use std::convert::Infallible;
 use std::io;
@@ -33,8 +37,9 @@ use crate::server::service::ClientConnection;
 
 /// Serves a client. No new request starts once `stopping` is true.
 ///
-/// `is_peer` is given for a connection that is reserved for peers. The client must then be another
-/// node, and its first request sets the flag.
+/// `is_peer` is `None` for an ordinary connection. Once the client limit is reached, the server
+/// accepts further connections only for other nodes, and passes a flag. The first request from a
+/// node sets that flag, which protects the connection from eviction.
 pub async fn serve(
     server: HttpServer,
     socket: TcpStream,
@@ -107,7 +112,8 @@ async fn close_after_error(
     stream::reject(socket, &rejection, server.limits.answer).await;
 }
 
-/// Returns the socket and a duplicate handle for the node's thread.
+/// Returns the socket and a duplicate handle, with which the node's thread can detect that the
+/// client has disconnected.
 fn with_second_handle(socket: TcpStream) -> io::Result<(TcpStream, ClientConnection)> {
     let socket = socket.into_std()?;
     let second = socket.try_clone()?;
@@ -127,7 +133,8 @@ fn too_many_connections(limits: &HttpLimits) -> HttpError {
 
 fn hyper_settings() -> http1::Builder {
     let mut settings = http1::Builder::new();
-    // A half-closed client still gets a response: its read result, or an error for a write.
+    // A client that has closed its sending side still gets a response: the result of a read, or an
+    // error for a write.
     settings.half_close(true);
     // `TimedStream` enforces the timeouts.
     settings.header_read_timeout(None);
@@ -178,6 +185,7 @@ impl Client<'_> {
         // An unread or chunked body could smuggle another request, so close the connection.
         let is_body_consumed = match body_length {
             Some(0) => true,
+            // Only a successful PUT or POST is sure to have read its body.
             Some(_) => takes_body && response.status().is_success(),
             None => false,
         };
@@ -237,7 +245,8 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
         Err(error) => (None, error.into_response()),
     };
 
-    // Peers send frames all the time. The query is left out, because it may hold an increment.
+    // Peers send frames all the time, so log those at a lower level. Omit the query, because it may
+    // hold a user's data: the amount of an increment.
     let level = if route == Some("/peer/frames") { Level::Trace } else { Level::Debug };
     log!(level, "{method} {} {}", uri.path(), response.status().as_u16());
 
@@ -257,6 +266,7 @@ async fn call_within_memory(
     server: &HttpServer,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
+    // On a node (a server with an identity), requests from other nodes have a budget of their own.
     let path = request.uri().path();
     let (memory, max_body) = if path.starts_with("/peer/") && server.identity.is_some() {
         (&server.peer_memory, MAX_PEER_BODY)

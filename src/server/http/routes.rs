@@ -160,8 +160,8 @@ async fn transaction<S: Service>(
     body: Body,
 ) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
-    let body = request::transaction(body, app.limits.body).await?;
-    let transaction = decode_request(&body)?;
+    // The body is freed at once, so that a slow transaction does not hold its memory twice.
+    let transaction = decode_request(&request::transaction(body, app.limits.body).await?)?;
     transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
 
     let reads = transaction.reads.clone();
@@ -192,7 +192,7 @@ async fn delete_key<S: Service>(
     Ok(write_response(report, None, Some(existed)))
 }
 
-/// Runs a write or a delete. An error gets the hints that suit its kind of change.
+/// Runs a write or a delete. The hint of an error depends on the kind of write.
 async fn write_key<S: Service>(
     app: &App<S>,
     request: KeyRequest,
@@ -214,14 +214,15 @@ async fn page(
     Ok(json(&page.await?))
 }
 
-/// Sends one event and closes, so the stream cannot delay shutdown. The browser reconnects after a
-/// second.
+/// Sends the cluster's state to the page as one server-sent event. The stream then closes, so that
+/// it cannot delay shutdown, and the browser reconnects after a second.
 async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
     let update = state.update(&LiveState::default());
     Ok(ui::event_stream(format!("retry: 1000\n{update}").into()))
 }
 
+/// Responds with one SVG layer of the page's ring. The body names the layer.
 async fn layer<S: Service>(app: App<S>, body: Body) -> Result<Response, HttpError> {
     ui::layer(&app.service.snapshot().await?, body).await
 }
@@ -238,7 +239,8 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     Ok(json(&app.service.change(command, client.0).await?))
 }
 
-/// Returns the report, with 503 if nodes were skipped, because scripts check only the status.
+/// Runs a repair and responds with its report. The status is 503 if nodes were skipped, because
+/// scripts check only the status.
 async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     let mut report = match app.service.change(AdminCommand::Repair, client.0).await? {

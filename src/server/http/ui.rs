@@ -1,5 +1,6 @@
 //! The `kvsim ui` server. It forwards input to a session, and streams the session's state to the
-//! page.
+//! page. The session runs on another thread: it takes each input from [`UiServer::inputs`], and
+//! calls [`UiServer::publish`] with the new state.
 //!
 //! | request | answer |
 //! |---|---|
@@ -63,7 +64,8 @@ pub enum PageInput {
     Preview(OtherRing, oneshot::Sender<Option<Preview>>),
 }
 
-/// Lines that did not reach the session. They may have been steps of a transaction.
+/// Lines that did not reach the session, because its queue was full or they were incomplete. The
+/// session must learn of them, or it could commit a transaction that lacks a step.
 #[derive(Clone, Debug)]
 pub struct RefusedLines {
     pub text: String,
@@ -81,7 +83,7 @@ pub struct PastMoment {
     pub line: Option<String>,
 }
 
-/// The values of the sliders.
+/// Ring settings to preview or replay with, from the page's sliders.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct OtherRing {
@@ -128,9 +130,11 @@ struct UiState {
     refused: Mutex<Option<RefusedLines>>,
     published: watch::Sender<PublishedState>,
     complete: Completer,
+    /// Set to stop the running command.
     interrupt: Arc<AtomicBool>,
     /// True from the start of an input until the state after it is published.
     is_running: AtomicBool,
+    /// True after a termination signal.
     is_ending: AtomicBool,
 }
 
@@ -248,8 +252,8 @@ impl UiState {
             Err(error) => (error, ErrorCode::Usage, "an incomplete line".to_owned()),
         };
 
-        // Keep the earlier refused lines too, because they may have had a `begin`. If the text gets
-        // too long, keep its end.
+        // Keep the earlier refused lines too, because one of them may have begun a transaction. If
+        // the text gets too long, keep its end.
         if let Some(earlier) = refused.take() {
             text = format!("{}\n{text}", earlier.text);
         }
@@ -262,7 +266,7 @@ impl UiState {
         self.published.borrow().clone()
     }
 
-    /// Returns the server-sent event for a page that is up to date.
+    /// Returns the server-sent event for a page that is up to date: `running`, or an empty comment.
     fn heartbeat(&self) -> &'static str {
         if self.is_running.load(Ordering::Relaxed) { "event: running\ndata:\n\n" } else { ":\n\n" }
     }
@@ -327,8 +331,8 @@ pub(super) fn event_stream(body: Body) -> Response {
     ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-/// Responds with the layer named in the body, or with `null` if its data is no longer in the
-/// recording.
+/// Responds with the [layer](layers) of the ring picture that the body names, or with `null` if its
+/// data is no longer in the recording.
 pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response, HttpError> {
     let name = read(body).await?;
     let layer = layers::draw(recording, &String::from_utf8_lossy(&name));
@@ -383,6 +387,7 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
 fn single_update(ui: &UiState, headers: &HeaderMap) -> Response {
     let PublishedState { sequence, state } = ui.latest();
     let is_current = headers.get("last-event-id").is_some_and(|id| *id == sequence.to_string());
+    // An update relative to the empty state holds the whole state.
     let update = if is_current { "\n".to_owned() } else { state.update(&LiveState::default()) };
     event_stream(format!("retry: 300\nid: {sequence}\n{update}{}", ui.heartbeat()).into())
 }

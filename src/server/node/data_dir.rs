@@ -1,7 +1,8 @@
 //! A node's data directory, whose contents decide how the node starts.
 //!
 //! - Missing or empty: the node joins with `--join`, and otherwise starts a new cluster.
-//! - A WAL that names the node as a member: the node returns. With `--join` it asks there too.
+//! - A WAL that names the node as a member: the node returns. It also asks the node of `--join`,
+//!   if given, for its peers' addresses.
 //! - A WAL without the node, because a join was interrupted or aborted: the node joins again.
 //!   Without `--join` it does so through the nodes it knows.
 //! - A WAL without the node, which was a member: the node has left, and is refused.
@@ -66,13 +67,13 @@ impl NodeDir {
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let manifest =
             Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid, has_zones: false };
-        let (directory, names) = match &settings.data_dir {
+        let (directory, stored_names) = match &settings.data_dir {
             Some(path) => Directory::open(path, &manifest)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &manifest)?,
         };
         directory.check_flags(settings.replicas, settings.vnodes)?;
 
-        let name = choose_name(settings, &names)?;
+        let name = choose_name(settings, &stored_names)?;
         let has_wal = Wal::exists(&*directory.disk, &name)?;
         let mut dir = NodeDir {
             directory,
@@ -84,7 +85,7 @@ impl NodeDir {
             recovery_note: None,
         };
 
-        // A member must have a WAL. With `--recover`, a lost one is replaced.
+        // A member must have a WAL. `replace_missing_wal` fails unless `--recover` is given.
         let was_member = dir.directory.has_nodes();
         if was_member && !has_wal {
             dir.directory.replace_missing_wal(&dir.name, dir.settings.config.recover_prefix)?;
@@ -103,8 +104,11 @@ impl NodeDir {
         Ok(dir)
     }
 
-    /// Recovers a member's ID from the address book, if a WAL rollback lost the topology that named
-    /// it.
+    /// Finds the ID of a node that was a member, but is not in its WAL's last topology. If the WAL
+    /// was rolled back to before the node joined, the saved address book may still have the ID.
+    ///
+    /// # Errors
+    /// Otherwise the node has left the ring, or has no topology that could tell.
     fn id_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
         let name = self.name.to_string();
         let directory = self.settings.location();
@@ -112,7 +116,8 @@ impl NodeDir {
 
         // Take the last entry, because an earlier node of the same name has a lower ID.
         let entry = self.load_addresses()?.0.into_values().rfind(|peer| peer.name == name);
-        // The ID must be newer than the topology. Otherwise the topology shows that the node was
+        // IDs are assigned in order, so one at or above `next_node` is from a later join. With a
+        // lower ID the node had joined already, so its absence from the topology means that it was
         // removed.
         if is_rolled_back
             && let Some(entry) = entry
@@ -167,14 +172,14 @@ impl NodeDir {
         self.directory.write_note(Note::Peers, &addresses.to_text())
     }
 
-    /// Saves the WAL marks that `node` has seen. Errors are ignored, because stale marks only
-    /// detect fewer rollbacks.
+    /// Saves the *marks* of the node's [`Witness`]: how far each peer's WAL was synced. Errors are
+    /// ignored, because with stale marks the node merely detects fewer rollbacks.
     pub fn save_marks(&self, node: &Node) {
         let _ = self.directory.update_note(Note::Marks, &node.witness().to_text());
     }
 
-    /// Opens node `id`, which joins through `contact`. If it `is_founder`, the new cluster is
-    /// durable on return.
+    /// Opens node `id`, which joins through `contact`, if given. A *founder* instead starts a new
+    /// cluster as its only member, and that cluster is on disk when this returns.
     pub fn open_node(
         &self,
         id: NodeId,

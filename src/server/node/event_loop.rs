@@ -1,5 +1,5 @@
-//! The event loop: passes all queued inputs to the [`Node`], does one group commit, and sends the
-//! outputs.
+//! The event loop: passes all queued inputs to the [`Node`], writes their WAL records in one group
+//! commit, and sends the outputs.
 //!
 //! Every request is answered: when its operation ends, at its deadline, or when the node stops. No
 //! output leaves before the commit that it depends on. The thread blocks only on the disk;
@@ -108,6 +108,7 @@ impl NodeLoop {
         });
         let others: Vec<&PeerAddr> = addresses.0.values().filter(|peer| peer.node != me).collect();
 
+        // The peer through which a new node joins.
         let contact = others.first().map(|peer| peer.node);
         let node = dir.open_node(me, is_founder, contact, now)?;
 
@@ -139,7 +140,7 @@ impl NodeLoop {
             left_at: None,
             logged: LoggedState::default(),
         };
-        // Nodes listen on this machine only.
+        // Nodes listen on this machine only, so they all read the same clock.
         event_loop.node.share_clock();
         event_loop.update_membership();
         Ok((event_loop, sender))
@@ -216,12 +217,13 @@ impl NodeLoop {
         if !is_removed {
             return if self.is_stopping && is_idle { Some(NodeExit::Stopped) } else { None };
         }
+        // It is out of the ring before it became a member, so its join was aborted.
         if !self.is_member && !self.is_stopping {
             return Some(NodeExit::JoinAborted);
         }
 
-        // It may know of its removal only from gossip. Fetch the topology, so that its next start
-        // knows too.
+        // The node may know of its removal only from gossip. Fetch the topology that removed it, so
+        // that it also knows after a restart.
         if self.left_at.is_none() {
             self.fetch_topology();
         }
@@ -314,8 +316,8 @@ impl NodeLoop {
             }
         }
 
-        // An earlier process of this node may have had a clock that was ahead, so that its address
-        // has replaced the current one. Put the current one back.
+        // The address with the later timestamp wins a merge. If an earlier process of this node had
+        // a clock that was ahead, its old address has just won. Put the current one back.
         if changed.contains(&me)
             && let Some(own_address) = own_address
         {
@@ -327,8 +329,9 @@ impl NodeLoop {
         self.announce_at = Time(0);
     }
 
-    /// Sends all addresses to all peers, since a node may be new or may have moved. Also saves the
-    /// WAL marks, and forgets removed nodes.
+    /// Sends all addresses to all peers, since a node may be new or may have moved. Also forgets
+    /// removed nodes, and saves the [WAL positions](kvsim_core::protocol::witness) that the peers
+    /// have reported.
     fn announce(&mut self, now: Time) {
         self.announce_at = now + ANNOUNCE_INTERVAL;
         self.dir.save_marks(&self.node);
@@ -420,6 +423,7 @@ impl NodeLoop {
         // The final fsync reports any WAL failure.
         let _ = store.sync();
         let _ = store.log_close(self.now().wall);
+        // Record that the WAL has every acknowledged write.
         let _ = store.log_boot(None);
         store.sync()?;
 

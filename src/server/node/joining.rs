@@ -1,5 +1,14 @@
 //! Determines a starting node's identity: from its directory, by joining a cluster, or by founding
-//! one.
+//! one. A *contact* is the address of a node that may be in the cluster: the `--join` address, or
+//! one that is saved in the directory.
+//!
+//! | data directory | the node |
+//! |---|---|
+//! | none, with `--join` and `--recover` | reclaims its ID if its name is a member's, else joins |
+//! | none, with `--join` | joins, and gets an ID |
+//! | none, with neither flag | founds a cluster |
+//! | a member's | restarts under the ID in its WAL |
+//! | left by an unfinished join | joins again, and gets a new ID |
 
 use std::sync::mpsc::channel;
 use std::thread;
@@ -24,36 +33,36 @@ use crate::engine::live::messages::{JoinResponse, Rpc, RpcRequest};
 /// Opens the data directory, and returns it with the node's ID, or with `None` if the node founds a
 /// new cluster.
 ///
-/// The node listens at `address`. If it `rejoins`, the ID in its WAL is ignored.
+/// The node listens at `address`. If it `rejoins` after an aborted join, the ID in its WAL is
+/// ignored.
 pub fn find_identity(
     settings: &NodeSettings,
     address: &str,
     rejoins: bool,
 ) -> Result<(NodeDir, Option<NodeId>), NodeError> {
-    let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+    let mut has_dir = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
 
     // With `--recover` but no directory, ask the cluster whether this node is a member.
-    if !exists && settings.config.recover_prefix {
+    if !has_dir && settings.config.recover_prefix {
         let Some(contact) = &settings.flags.join else {
             // Founding a cluster here would accidentally create a second one that acknowledges
             // writes.
             return Err(NodeError::NothingToRecover { directory: settings.location() });
         };
-        exists = reclaim_identity(settings, contact, address)?;
+        has_dir = reclaim_identity(settings, contact, address)?;
     }
-    if !exists {
+    if !has_dir {
         check_new_name(&settings.name()).map_err(Error::from)?;
     }
 
     // A new directory takes its settings from the cluster, so the join comes first.
-    if !exists && let Some(contact) = settings.flags.join.clone() {
+    if !has_dir && let Some(contact) = settings.flags.join.clone() {
         let response = join(settings, &[contact], None, address)?;
         let dir = NodeDir::open(settings, Some(&response))?;
         save_cluster_addresses(&dir, &response)?;
         return Ok((dir, Some(response.number)));
     }
 
-    // The contacts are the `--join` address and the saved addresses.
     let dir = NodeDir::open(settings, None)?;
     let addresses = dir.load_addresses()?;
     let others = addresses.0.values().map(|peer| &peer.address).filter(|other| *other != address);
@@ -65,7 +74,8 @@ pub fn find_identity(
         return Ok((dir, Some(id)));
     }
 
-    if !exists || (!dir.has_wal && contacts.is_empty()) {
+    // A directory without a WAL and without contacts is as good as new.
+    if !has_dir || (!dir.has_wal && contacts.is_empty()) {
         info!("starting a new cluster; to add a node, run `kvsim node PORT --join {address}`");
         return Ok((dir, None));
     }
@@ -100,8 +110,8 @@ fn reclaim_identity(
 
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
-    // With time 0, this loses to the address that the cluster knows, where an earlier process may
-    // still be running.
+    // With time 0, the merge prefers the address that the cluster knows for this node, so that
+    // `find_peers` can check whether an earlier process still runs there.
     let own_address = PeerAddr {
         node: member.number,
         name: settings.name(),
@@ -181,7 +191,8 @@ fn request_addresses(address: &str, identity: Identity) -> Result<Vec<PeerAddr>,
     Rpc::new(RpcRequest::Peers).send(address, Some(identity))
 }
 
-/// Returns true if a contact's `response` contradicts `--recover alone`.
+/// Returns true if a contact's `response` contradicts `--recover alone`, by which the operator says
+/// that no other member runs.
 fn proves_member_exists(response: &Result<Vec<PeerAddr>, RpcError>) -> bool {
     match response {
         Ok(_) | Err(RpcError::Malformed(_)) => true,
@@ -250,16 +261,16 @@ fn join(
     let rpc = Rpc::new(RpcRequest::Join { name: name.clone(), address: own_address.to_owned() });
     let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
     let clock = MonotonicClock::start();
-    // Rebuilding a member requires a new directory and the member's exact name.
+    // Only a node that is about to create its directory can be a member that has lost it.
     let can_rebuild = dir.is_none() && settings.data_dir.is_some();
 
     loop {
-        // The reason why the last contact was of no use; `None` if it only asked for a retry.
+        // The error of the last contact; `None` if that contact only asked for a retry.
         let mut last_error = None;
         for address in contacts.iter().cloned() {
             let refusal = match rpc.send(&address, cluster) {
                 Ok(response) => return Ok(response),
-                // A joining node has no data that could have changed.
+                // Omit "Nothing was changed" from the error, because a joining node has no data.
                 Err(RpcError::Refused(refusal)) => refusal.unchanged_if(false),
                 Err(RpcError::Malformed(problem)) => return Err(NodeError::Refused(problem)),
                 Err(RpcError::OtherNode) => {
@@ -273,7 +284,7 @@ fn join(
                 }
             };
 
-            // This process may be a member that has lost its directory. If so, say how to rebuild.
+            // A member has this exact name, so it may be this node. The error says how to rebuild.
             if can_rebuild
                 && refusal.code == Some(ErrorCode::NodeExists)
                 && matches!(find_member(&address, &name), Ok(Some(_)))

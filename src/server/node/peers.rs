@@ -1,4 +1,5 @@
-//! Sends frames to the other nodes. Each peer has a thread that posts batches over one persistent
+//! Sends [frames](kvsim_core::protocol::wire), which are encoded messages, to the other nodes. Each
+//! peer has a queue, and a thread that posts the queued frames in batches over one persistent HTTP
 //! connection.
 //!
 //! Sending never blocks. A batch is dropped if it cannot be delivered immediately, or if the peer's
@@ -42,6 +43,7 @@ pub struct PeerLink {
     thread: JoinHandle<()>,
 }
 
+/// Frames, and their reservation in the link's `budget`. Dropping the permit frees the reservation.
 type QueuedFrames = (Vec<u8>, OwnedSemaphorePermit);
 
 impl Peers {
@@ -75,7 +77,8 @@ impl Peers {
         let _ = link.queue.try_send((frames, permit));
     }
 
-    /// Reports an encoding error, once per peer, because the message will be resent.
+    /// Warns that a message could not be encoded. Warns only once per peer, because every resend of
+    /// the message would fail in the same way.
     pub fn report_unsent(&self, to: NodeId, name: &str, error: FrameError) {
         if let Some(link) = self.links.get(&to)
             && !link.has_reported_unsent.get()

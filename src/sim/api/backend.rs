@@ -81,8 +81,8 @@ pub trait Backend {
         Err(unsupported("a transaction"))
     }
 
-    /// Returns false if the backend rejects `begin`, and only tracks the resulting spoiled
-    /// transactions.
+    /// Returns false if the backend rejects `begin`. It still has open transactions then, because a
+    /// failed `begin` opens one that rejects the following statements.
     fn runs_transactions(&mut self) -> bool {
         true
     }

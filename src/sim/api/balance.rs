@@ -58,7 +58,7 @@ pub struct BalanceReport {
 pub struct BalanceRow {
     /// The virtual nodes of a node of weight 1, or `None` for `hash mod N`.
     pub vnodes: Option<u16>,
-    /// The standard deviation of the loads.
+    /// The standard deviation of the [`loads`](BalanceRow::loads).
     pub spread: f64,
     /// The highest load.
     pub fullest: f64,
@@ -66,7 +66,7 @@ pub struct BalanceRow {
     pub keys_moved: f64,
     /// Each node's share of all copies, in the order of [`BalanceReport::ids`].
     pub shares: Vec<f64>,
-    /// Each node's share divided by its fair share.
+    /// Each node's share divided by its fair share, so 1 is a perfect balance.
     #[serde(skip)]
     pub loads: Vec<f64>,
 }
@@ -141,7 +141,8 @@ impl BalanceInput {
         let fractions = self.key_fractions(&members, self.counted_replicas());
         check_interrupt()?;
 
-        // On a ring, the joiner is the new primary of every key that gets one.
+        // On a ring, keys move only to the joiner. So the keys with a new primary are those that
+        // the joiner holds when each key has one replica.
         members.push(self.scaled(joiner, vnodes));
         let keys_moved = self.key_fractions(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
         check_interrupt()?;
@@ -161,7 +162,7 @@ impl BalanceInput {
             .collect()
     }
 
-    /// Measures `hash mod N` placement.
+    /// Measures `hash mod N` placement, with the nodes in order of their names.
     fn modulo_row(&self, joiner: &Member) -> BalanceRow {
         let mut before = self.members.clone();
         before.sort_by(|one, other| one.name.cmp(&other.name));

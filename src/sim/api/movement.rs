@@ -4,9 +4,19 @@
 //! All numbers cover the same keys: those that have a value at the end of the change. The minimum
 //! uses the naive owner function, which shares no code with the ring, so it also checks the ring.
 //!
-//! In a quiet cluster, the keys at the start and the leader's transfers give these numbers. But
-//! clients write directly to the new replicas, and a leader may die before it has counted a page.
-//! The keys are then listed again, and the copies that moved are counted on their new replicas.
+//! A [`MoveTracker`] follows one join or removal:
+//!
+//! 1. [`MoveTracker::new`] computes from the stored keys how many copies must move.
+//! 2. In the simulator, `on_request` sees each page of entries that a node receives, and notes the
+//!    copies that the change did not require.
+//! 3. At the end, the leader has counted the transfers from each donor to each receiver (`pairs`).
+//!    In a quiet cluster they match the prediction. But clients may have written directly to the
+//!    new replicas, or a leader may have died before it counted a page. Then
+//!    [`MoveTracker::recount`] takes a new list of the keys, and counts them on their new replicas.
+//! 4. [`MoveTracker::report`] compares the numbers, and adds what would have moved if each key were
+//!    placed on node `hash mod N` (*by modulo*) instead of on a ring.
+//!
+//! A dry run ([`RingPlan`]) only takes step 1, and predicts the transfers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +31,7 @@ use kvsim_core::types::{
 };
 
 use super::fair_share::fair_shares_of_members;
-use super::summary::{NodeLoad, balance, copies_by_node, primary_shares};
+use super::summary::{ALL_REPLICAS, NodeLoad, balance, copies_by_node, primary_shares};
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
     RingChangeReport, RingPlan, StoredKeys,
@@ -44,19 +54,22 @@ pub struct MoveTracker {
     /// The report, with only the fields that follow from the keys and the rings filled in.
     expected: RingChangeReport,
     /// The number of keys that `expected` covers.
-    keys: usize,
-    /// The copies that a [recount](MoveTracker::recount) has found on their new replicas.
+    key_count: usize,
+    /// The copies that a [recount](MoveTracker::recount) has found on their new replicas; `None`
+    /// without a recount.
     arrived: Option<u64>,
     /// The keys of the [report](MoveTracker::report), by their old and new primary.
     pub primaries: PrimaryMoves,
-    /// Copies sent to a node that should not have them, or should not get them from this change.
+    /// Needless copies, each as its key and its receiver: the receiver is no replica of the key, or
+    /// the joining or leaving nodes are not the reason for the copy.
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
     /// Copies that had expired when they arrived, and so do not count as moved.
     expired: BTreeSet<(Key, NodeId)>,
-    /// The tombstones that have arrived. One may stand for an expired value that another donor
-    /// still sends, and the receiver does not count that value.
+    /// The tombstones that have arrived. One donor may have replaced an expired value with a
+    /// tombstone of the same version, while another still sends the value. If the tombstone comes
+    /// first, the receiver does not count the value, so the value must stay out of `expired`.
     tombstones: BTreeSet<(Key, Version, NodeId)>,
 }
 
@@ -146,7 +159,7 @@ impl MoveTracker {
             replicas,
             members,
             expected,
-            keys: keys.len(),
+            key_count: keys.len(),
             arrived: None,
             primaries,
             between_others: BTreeSet::new(),
@@ -205,11 +218,11 @@ impl MoveTracker {
         })
     }
 
-    /// Returns true if the transfers or the number of `copies` after the change differ from the
-    /// prediction.
+    /// Returns true if the transfers in `pairs`, or the number of `copies` that all nodes hold
+    /// after the change, differ from the prediction.
     pub fn needs_recount(&self, pairs: &[PairReport], copies: u64) -> bool {
         self.transferred(pairs) != self.expected.minimum
-            || copies != (self.keys * self.after.replicas) as u64
+            || copies != (self.key_count * self.after.replicas) as u64
     }
 
     /// Counts again with the keys that are `stored` after the change. `holds` tells whether a node
@@ -219,7 +232,7 @@ impl MoveTracker {
             MoveTracker::new(&self.before.members, &self.after.members, self.replicas, stored);
         // `current` lists the nodes in another order.
         self.expected = RingChangeReport { nodes: self.expected.nodes.clone(), ..current.expected };
-        self.keys = current.keys;
+        self.key_count = current.key_count;
         self.primaries = current.primaries;
 
         let mut arrived = 0;
@@ -231,7 +244,8 @@ impl MoveTracker {
         self.arrived = Some(arrived);
     }
 
-    /// Reports the completed change. `topology` is the one after it.
+    /// Reports the completed change. `topology` is the one after it, and `lost` has the keys whose
+    /// newest version was lost in a forced removal.
     pub fn report(
         &self,
         topology: &Topology,
@@ -289,6 +303,7 @@ impl MoveTracker {
         [&self.before.members, &self.after.members]
     }
 
+    /// Returns the `expected` report, completed with the transfers in `pairs`.
     fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
         let transferred = self.transferred(&pairs);
         let copied = self.arrived.unwrap_or(transferred);
@@ -344,6 +359,7 @@ struct MemberSet {
     ring: NaiveRing,
     /// Sorted by name.
     members: Vec<Member>,
+    /// The replicas per key: fewer than configured if there are too few members.
     replicas: usize,
 }
 
@@ -391,7 +407,8 @@ impl MemberSet {
     fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
         let mut moves = KeyMoves::default();
 
-        // A token's positions on both rings are monotonic, so their sum identifies the pair.
+        // A position never falls as the token grows. So two tokens have the same sum only if they
+        // have the same position on the old ring, and on the new ring too.
         let arc = |token| self.ring.position(token) + after.ring.position(token);
         for (key, group_size) in groups(keys, arc) {
             let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
@@ -405,7 +422,7 @@ impl MemberSet {
             }
         }
 
-        // Both remainders repeat after this many hashes.
+        // A hash modulo this product determines its remainders for both the old and the new N.
         let period = (self.members.len().max(1) * after.members.len().max(1)) as u64;
         for (key, group_size) in groups(keys, |token| (token.0 % period) as usize) {
             let (old, new) = (self.by_modulo(key), after.by_modulo(key));
@@ -479,11 +496,11 @@ impl RingPlan {
         } else {
             after.retain(|member| !tracker.members.contains(member));
         }
-        let ring = Ring::from_members(&after, topology.record().replicas);
+        let new_ring = Ring::from_members(&after, topology.record().replicas);
 
         // A joiner has no share before the change, and a leaving node has none after it.
         let shares_before = primary_shares(topology.ring());
-        let shares_after = primary_shares(&ring);
+        let shares_after = primary_shares(&new_ring);
         let mut members = Vec::new();
         for member in &all_members {
             let status = if !before.contains(member) {
@@ -495,21 +512,25 @@ impl RingPlan {
             } else {
                 PlannedStatus::Valid
             };
-            let ring = shares_before.get(&member.id).copied().unwrap_or_default();
-            let pending = shares_after.get(&member.id).copied().unwrap_or_default();
-            members.push(PlannedMember { id: member.name.to_string(), status, ring, pending });
+            members.push(PlannedMember {
+                id: member.name.to_string(),
+                status,
+                ring: shares_before.get(&member.id).copied().unwrap_or_default(),
+                pending: shares_after.get(&member.id).copied().unwrap_or_default(),
+            });
         }
         members.sort_by(|one, other| one.id.cmp(&other.id));
 
         // Predict the transfers.
-        let moved = planned_transfers(topology, &ring, &stored.keys, is_up, value_of)?;
+        let moved = planned_transfers(topology, &new_ring, &stored.keys, is_up, value_of)?;
         let name_of = |id: NodeId| match all_members.iter().find(|member| member.id == id) {
             Some(member) => member.name.to_string(),
             None => String::new(),
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, name_of), topology.epoch());
 
-        // The range of an empty ring has no owners, and no keys.
+        // Warn if some keys could not be listed. An empty ring has one range without owners, which
+        // hides no keys.
         let are_all_down = |owners: &Replicas| {
             !owners.is_empty() && !owners.as_slice().iter().any(|node| is_up(*node))
         };
@@ -529,13 +550,14 @@ impl RingPlan {
             });
             balance(loads, topology.record().replicas.into())
         };
+        let copies_after = copies_by_node(&stored.keys, &new_ring, ALL_REPLICAS);
         Ok(RingPlan {
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
             change: report,
             members,
             balance_before: balance_of(before, &stored.copies),
-            balance_after: balance_of(&after, &copies_by_node(&stored.keys, &ring, usize::MAX)),
+            balance_after: balance_of(&after, &copies_after),
         })
     }
 
@@ -562,7 +584,8 @@ impl RingPlan {
             *keys += pair.keys;
         }
 
-        // `max_by_key` returns the last of equal elements.
+        // Compare by bytes, then by keys. `max_by_key` returns the last of equal elements, so
+        // reverse the order to get the first name.
         let (name, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
         Some(PlannedTraffic { id: name.to_owned(), keys, bytes })
     }
@@ -594,8 +617,9 @@ fn planned_transfers(
 
 /// Returns the donor and the receiver of each new copy of a key.
 ///
-/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that
-/// are up, and the one with the lowest ID counts as the donor.
+/// A new owner copies from the replica that it replaces. If it replaces none, or that replica is
+/// down, it merges the old replicas that are up, and the one with the lowest ID counts as the
+/// donor.
 fn transfers(
     old: &Replicas,
     new: &Replicas,

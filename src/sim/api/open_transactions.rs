@@ -1,7 +1,13 @@
 //! A session's open transactions and indeterminate commits.
 //!
-//! A transaction is *spoiled* once one of its steps has failed. It then can only be aborted, so
-//! that a script never commits a part of what it meant to.
+//! A transaction is *open* from `begin` until `commit` or `abort`. Its *steps* are the commands
+//! that run while it is the current one. Once a step has failed, the transaction is *spoiled*: it
+//! can only be aborted, so that a script never commits a part of what it meant to.
+//!
+//! A commit is remembered by name in two cases:
+//!
+//! - It is *indeterminate*: its outcome is unknown, and `commit NAME` can send it again.
+//! - It is *in flight*: `goto` has stopped virtual time before its reply.
 
 use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
 
@@ -22,6 +28,7 @@ pub struct OpenTransactions {
     in_flight: Vec<InFlightCommit>,
     /// The counter for generated names.
     unnamed: u64,
+    /// See [`OpenTransactions::changes`].
     changes: u64,
 }
 
@@ -32,11 +39,11 @@ pub struct OpenTransaction {
     pub draft: TransactionDraft,
     /// The first step that has failed. After one, the transaction can only be aborted.
     pub failed_step: Option<FailedStep>,
-    /// True for a placeholder created by a failed `begin`.
+    /// True if it only stands in for a failed `begin`: see [`Spoils::New`].
     is_placeholder: bool,
 }
 
-/// A commit that outlives its command.
+/// A commit whose reply has not arrived yet.
 #[derive(Debug)]
 struct InFlightCommit {
     name: String,
@@ -49,8 +56,8 @@ struct InFlightCommit {
 pub enum Spoils {
     /// The line was a step of the current transaction.
     Current,
-    /// The line was a `begin`. A spoiled transaction absorbs the following steps, which would
-    /// otherwise autocommit.
+    /// The line was a `begin`. A placeholder transaction is opened and spoiled, because the
+    /// following steps would otherwise run outside a transaction and take effect at once.
     New,
     /// The line was a `switch` outside a transaction. The following steps could be meant for any
     /// open one.
@@ -102,7 +109,7 @@ impl OpenTransactions {
             return None;
         }
 
-        // From now on `commit NAME` means the new one.
+        // `commit NAME` now means the new transaction, so forget an older commit of that name.
         self.take_indeterminate(&name);
         // A successful `begin` replaces the placeholders of failed ones.
         self.open.retain(|open| !open.is_placeholder);
@@ -144,9 +151,10 @@ impl OpenTransactions {
         Some(&mut self.open[position].draft)
     }
 
-    /// Spoils transactions, and makes one of them the current one. Each keeps the first step that
-    /// has failed.
+    /// Spoils transactions because `step` has failed. One that is spoiled already keeps its earlier
+    /// failed step.
     pub fn spoil(&mut self, which: Spoils, step: &FailedStep) {
+        // The following steps must go to a spoiled transaction, so make one the current one.
         match which {
             Spoils::Current => {}
             Spoils::New => {
@@ -185,8 +193,8 @@ impl OpenTransactions {
         self.indeterminate.push((name, transaction));
     }
 
-    /// Records a commit that outlives its command. Its name stays reserved, because a retry hint
-    /// may refer to it.
+    /// Records a commit that is in flight. Its name stays reserved, because the commit may turn out
+    /// indeterminate, and the user is then told to retry it by name.
     pub fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
         self.in_flight.push(InFlightCommit { name, is_repeat });
     }
@@ -195,7 +203,7 @@ impl OpenTransactions {
         self.in_flight.iter().any(|commit| commit.name == name)
     }
 
-    /// Forgets a commit that is no longer in flight. Returns `true` if it was a repeat.
+    /// Forgets a commit that is no longer in flight. Returns `true` if it was a retry.
     pub fn take_in_flight(&mut self, name: &str) -> bool {
         self.in_flight.extract_if(.., |commit| commit.name == name).any(|commit| commit.is_repeat)
     }

@@ -1,6 +1,10 @@
-//! The format of a recording: the events from which the page draws a session.
+//! The format of a recording: the events from which the web page draws a session.
 //!
-//! The page reads them as JSON. A test generates its TypeScript types,
+//! A put, for example, is a `Start`, a `Send` and an `Arrive` for each message, a `Store` for each
+//! replica, and an `End`. The field `op` names the client operation that an event belongs to, and
+//! the `id` of a `Send` is repeated by its `Arrive`.
+//!
+//! The page reads the events as JSON. A test generates its TypeScript types,
 //! `src/page/web/src/events.ts`, from the types here.
 
 mod placement;
@@ -59,7 +63,8 @@ pub struct RecordingHeader {
     /// The time of the end.
     #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
-    /// The number of stale, failed, lost and explained operations whose messages were not kept.
+    /// The number of notable operations whose messages did not fit into the recording. Notable are
+    /// stale reads, lost writes, failures, and the requests of `explain`.
     pub only_counted: u64,
 }
 
@@ -177,19 +182,21 @@ pub enum RecordedEvent {
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<NodeName, usize> },
-    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the node's
-    /// previous `Log` event. `obsolete` lists the sequence numbers of newly obsolete records, and
-    /// `synced` is that of the last fsynced record. The first event after a crash, and the first
-    /// after the restart, list the `lost` records, if any.
+    /// The tail of a node's WAL.
     Log {
         node: NodeName,
         total: usize,
+        /// True if `records` directly follow those of the node's previous `Log` event.
         continues: bool,
         records: Vec<LogRecord>,
+        /// The sequence number of the last fsynced record.
         synced: u64,
+        /// The sequence numbers of newly obsolete records.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         #[cfg_attr(test, ts(as = "Option<_>"))]
         obsolete: Vec<u64>,
+        /// The records that a crash has lost. Only in the first event after the crash, and in the
+        /// first after the restart.
         #[serde(skip_serializing_if = "Option::is_none")]
         lost: Option<Box<LogLoss>>,
     },
@@ -214,22 +221,24 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<&'static str>,
     },
-    /// The keys of a commit, and the number of those that are left out.
+    /// The keys of a transaction's commit. `omitted` counts those that are not listed.
     Commit {
         op: u64,
         keys: Vec<KeyReplicas>,
         omitted: usize,
-        /// The first sequence number for which the page needs these keys' `store` events.
+        /// The page needs the `Store` events of these keys from this [`TimedEvent::sequence`] on.
         #[serde(skip)]
         first_store: u64,
     },
-    /// An attempt of a commit creates its record.
+    /// An attempt of a commit creates its transaction record: the hidden key that decides whether
+    /// the transaction's writes take effect.
     Record {
         op: u64,
         #[serde(flatten)]
         record: KeyReplicas,
     },
-    /// A commit, or a request that found an intent, enters a new phase.
+    /// A commit enters a new phase. So does a request that found an *intent*: a value that an
+    /// unfinished transaction has placed on a key.
     Phase { op: u64, name: &'static str, round_trips: u8 },
     /// A message is sent. Background messages have no `op`, and are only sampled.
     Send {
@@ -360,7 +369,7 @@ pub struct OperationStart {
     pub replicas: Vec<NodeName>,
     /// The number of replicas that must answer.
     pub needed: usize,
-    /// True unless a person typed it.
+    /// True if the operation is shown as one sample of many; false if a person typed it.
     pub sample: bool,
 }
 
@@ -413,7 +422,8 @@ pub struct NodeView {
     pub dead: Vec<NodeName>,
 }
 
-/// Counts of requests, recorded singly or not. A request with its retries counts once.
+/// Counts of all requests, including those that have no events of their own. A request with its
+/// retries counts once.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Activity {

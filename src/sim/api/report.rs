@@ -228,14 +228,15 @@ impl OpReport {
     }
 }
 
-/// The data movement of a completed or planned ring change.
+/// The data movement of a completed or planned ring change. A *copy* is one key on one replica.
 #[derive(Clone, Debug, Default)]
 pub struct RingChangeReport {
     /// The node that joined, or the nodes that left.
     pub nodes: Vec<String>,
     /// The zone of the node that joined, if the cluster has zones.
     pub zone: Option<String>,
-    /// The number of their tokens.
+    /// The number of tokens that `nodes` have; 0 unless the report
+    /// [is counted](RingChangeReport::is_counted).
     pub tokens: u32,
     /// The number of keys whose replica set changed.
     pub moved_keys: u64,
@@ -243,11 +244,12 @@ pub struct RingChangeReport {
     pub named_keys: Vec<Vec<u8>>,
     /// The number of copies that reached a new replica, by a transfer or with a client's request.
     pub copied: u64,
-    /// The number of copies in `pairs`, without the values that had expired.
+    /// The number of copies that donors sent (see `pairs`), without the values that had expired.
     pub transferred: u64,
     /// The number of copies that had to move, computed key by key.
     pub minimum: u64,
-    /// The number of keys, times their replicas before or after the change, whichever are more.
+    /// The number of all copies: keys times replicas per key. If the change alters the replicas per
+    /// key, the larger number counts.
     pub copies: u64,
     /// The share of all copies that `nodes` should hold by their weights and zones, from 0 to 1: at
     /// most `1 / replicas` each.
@@ -267,7 +269,7 @@ pub struct RingChangeReport {
     /// The number of keys whose newest version was lost with nodes removed by force.
     /// `None` if that is unknown: only the simulator can look into a dead node.
     pub lost_keys: Option<u64>,
-    /// The first ten of them, in order.
+    /// The first ten lost keys, in order.
     pub lost: Vec<Vec<u8>>,
     /// Notes such as "each key has only 2 replicas, not 3".
     pub notes: Vec<String>,
@@ -335,7 +337,8 @@ pub struct Explanation {
     /// The messages that are still in the trace, in the order of sending. Some may still be in
     /// flight.
     pub messages: Vec<TracedMessage>,
-    /// The phases of a transaction, or of a request that encountered an intent.
+    /// The phases of a transaction, or of a request that had to resolve an intent (another
+    /// transaction's pending write).
     pub phases: Vec<TracedPhase>,
     /// The replicas that the coordinator skipped because it considers them dead.
     pub taken_for_dead: Vec<String>,
@@ -347,10 +350,10 @@ pub struct Explanation {
     pub answer: Result<OpReport, Error>,
 }
 
-/// Transaction steps that run concurrently.
+/// One phase of a transaction: steps that run concurrently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedPhase {
-    /// Their purpose.
+    /// The purpose of the steps.
     pub phase: Phase,
     /// The start time.
     pub started: Time,
@@ -421,7 +424,7 @@ pub struct PlannedMember {
     pub id: String,
     /// The node's role in the change.
     pub status: PlannedStatus,
-    /// The share of the hash space for which it is the primary, from 0 to 1.
+    /// The share of the hash space for which it is the primary in the current ring, from 0 to 1.
     pub ring: f64,
     /// The same share in the new ring.
     pub pending: f64,
@@ -686,8 +689,8 @@ pub struct StatsReport {
     pub copies: u64,
     /// The nodes, sorted by name.
     pub nodes: Vec<NodeReport>,
-    /// The RMS deviation of the loads from 1. A node's load is its copy count divided by its fair
-    /// share.
+    /// The coefficient of variation: the root mean square of the loads' deviations from 1. A node's
+    /// load is its copy count divided by its fair share.
     pub cv: f64,
     /// The highest load among the nodes that are up.
     pub max_over_mean: f64,
@@ -708,9 +711,9 @@ pub struct Availability {
     pub keys: u64,
     /// The keys for which no node can reach a majority of replicas that serve.
     pub no_quorum: u64,
-    /// Those of them whose replicas are all down.
+    /// The keys in `no_quorum` whose replicas are all down.
     pub no_replica: u64,
-    /// The keys that have a quorum through some nodes, while a partition denies it to others.
+    /// The keys for which some coordinators reach a quorum, but a partition blocks others.
     pub partial_quorum: u64,
 }
 
@@ -734,7 +737,8 @@ pub struct OperationCounts {
 pub struct CheckReport {
     /// Each invariant that was checked, with the number of items that it covered.
     pub checked: Vec<(&'static str, u64)>,
-    /// The invariants that only campaigns check, each with a short description.
+    /// The invariants that only the fault campaigns in the tests check, each with a short
+    /// description.
     pub unchecked: Vec<(&'static str, &'static str)>,
     /// The violations, starting with those detected while running.
     pub violations: Vec<Violation>,

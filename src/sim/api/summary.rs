@@ -16,6 +16,9 @@ use super::report::{
     RingReport, StatsReport, StatusReport, TokenReport,
 };
 
+/// A `replica_count` that includes every replica of a key.
+pub(super) const ALL_REPLICAS: usize = usize::MAX;
+
 /// The keys on the nodes that are up.
 #[derive(Debug, Default)]
 pub struct StoredKeys {
@@ -125,7 +128,7 @@ impl NodeReport {
 
 impl ReplicaCopy {
     /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica
-    /// cannot be read.
+    /// cannot be read, and `Some(None)` if it lacks the key.
     pub(crate) fn new(name: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
         let state = match &found {
             None => CopyState::Unknown,
@@ -157,7 +160,7 @@ impl RingReport {
     /// Reports the ring of these members. O(tokens).
     pub fn new(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
         let as_primary = primary_shares(ring);
-        let as_replica = shares(ring, usize::MAX);
+        let as_replica = shares(ring, ALL_REPLICAS);
         let has_zones = has_zones(members);
         let owners = members.iter().map(|member| {
             let primary = as_primary.get(&member.id).copied().unwrap_or_default();
@@ -187,7 +190,7 @@ impl RingReport {
 }
 
 impl Placement {
-    /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
+    /// Locates `key` in the ring of `topology`. Fails if the ring is empty. O(tokens).
     pub(crate) fn new(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
         // The ring wraps around: a key past the last token belongs to the first.
@@ -269,13 +272,14 @@ pub(super) struct NodeLoad<'a> {
     pub is_up: bool,
 }
 
-/// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its
-/// fair share of them. Nodes that are down are skipped.
+/// Returns the [spread and the maximum](spread_and_maximum) of the nodes' loads. A node's load is
+/// the number of its copies divided by its fair number, so 1 is even. Nodes that are down are
+/// skipped.
 pub(super) fn balance<'a>(
     members: impl Iterator<Item = NodeLoad<'a>>,
     replicas: usize,
 ) -> (f64, f64) {
-    // Nodes that are down still claim their share, so they are dropped only after it is known.
+    // Compute the fair shares over all members, and only then skip the nodes that are down.
     let members: Vec<NodeLoad> = members.collect();
     let claims: Vec<_> = members.iter().map(|node| (f64::from(node.tokens), node.zone)).collect();
     let mut copies = Vec::new();
@@ -292,7 +296,8 @@ pub(super) fn balance<'a>(
         return (0.0, 0.0);
     }
 
-    // The shares add up to less than 1 while a node is down, so its copies are estimated.
+    // Estimate the total number of copies. If the nodes that are up have 3/4 of the shares, they
+    // are assumed to hold 3/4 of the copies.
     let total = counted_copies / shares.iter().sum::<f64>();
     let loads: Vec<f64> =
         copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();

@@ -1,19 +1,24 @@
 //! The workload of `clients`, which is the same on every backend: its requests, their retries, and
 //! the report.
 //!
-//! A driver draws a [request](Workload::begin), sends an [attempt](Workload::attempt), and reports
-//! the [reply](Workload::on_answer), which decides whether to retry. All times are durations since
-//! the start of the run.
+//! The workload does no I/O. The backend's *driver* draws a [request](Workload::begin), sends an
+//! [attempt](Workload::attempt), and reports the [reply](Workload::on_answer), which decides
+//! whether to retry. All times are durations since the start of the run.
+//!
+//! In a [closed loop](Load::Clients), each client waits for its reply before its next request. In
+//! an [open loop](Load::Rate), requests arrive at a given rate, regardless of the replies.
 //!
 //! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
 //! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a
 //! unique value, so all keys but the counters qualify for the fast linearizability check.
 //!
-//! A request's latency includes all its attempts, and no samples are synthesized. In a closed loop,
-//! a timeout counts with the time that its client waited. A waiting client sends nothing, so a long
-//! pause shows up as only one slow request among thousands (coordinated omission). The report
-//! therefore lists such requests separately, as a [`Stall`]. An open loop has no such bias, and
-//! records latencies only for successes.
+//! # Latency
+//! A request's latency includes all its attempts. An open loop records it only for successes. A
+//! closed loop also records it for a request that got no response, because its client waited.
+//!
+//! A waiting client sends nothing, so in a closed loop a long pause shows up as only one slow
+//! request among thousands (coordinated omission). No samples are made up to correct that. Instead
+//! the report lists the slow requests separately, as a [`Stall`].
 
 mod errors;
 mod keys;
@@ -55,11 +60,14 @@ pub struct Workload {
     last_arrival_us: f64,
     keys: KeyChooser,
     writes_begun: u64,
+    /// The retries that the [budget](ClientsOptions::retry_budget) still allows.
     retry_tokens: f64,
     reads: OpStats,
     writes: OpStats,
     increments: OpStats,
+    /// The number of reads that found no value.
     empty_reads: u64,
+    /// The number of requests that could not be sent in time.
     unsent: u64,
     errors: ErrorTally,
     timeline: Timeline,
@@ -72,7 +80,8 @@ pub struct WorkloadRequest {
     pub(crate) key: u64,
     is_write: bool,
     probe: Option<Probe>,
-    /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
+    /// True while its next attempt is a get. Under [`Ycsb::F`] a write is a read-modify-write, so
+    /// it begins with a get.
     reads_next: bool,
     arrived: Duration,
     retries: usize,
@@ -93,17 +102,18 @@ impl WorkloadRequest {
     }
 }
 
-/// A write whose loss no later write can hide.
+/// A write whose loss stays visible. If an ordinary put is lost, the next put of its key hides
+/// that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Probe {
-    /// A put of a new key. Each attempt has its own.
+    /// A put of a key that is never written again, not even by a retry.
     NewKey,
     /// An increment of the counter with this number.
     Counter(u64),
 }
 
 impl Probe {
-    /// Randomly picks a probe to replace a write, or `None`.
+    /// Replaces 2 in 16 writes with a new key, and 1 in 16 with an increment.
     fn draw(rng: &mut Rng) -> Option<Probe> {
         match rng.below(16) {
             0 | 1 => Some(Probe::NewKey),
@@ -232,6 +242,7 @@ impl Workload {
         }
 
         self.writes_begun += 1;
+        // Unique across runs, for use as a value or in a key.
         let write_id = format!("{}.{}", self.started.0, self.writes_begun);
         match request.probe {
             Some(Probe::Counter(nth)) => {
@@ -417,8 +428,8 @@ fn padded(text: String, size: usize) -> Value {
     value.into()
 }
 
-/// Returns true if clients with this value size could have written `value`. A value without padding
-/// may be longer, because it must be unique.
+/// Returns true if clients with this value size could have written `value`. They pad a unique id to
+/// `size`, but never cut it, so a value without padding may be longer.
 pub(crate) fn is_padded_to(value: &[u8], size: usize) -> bool {
     value.len() == size || (value.len() > size && !value.ends_with(&[PADDING]))
 }

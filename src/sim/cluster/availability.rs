@@ -8,8 +8,10 @@ use super::check::ack_history::AckHistory;
 use super::world::World;
 use crate::api::{Availability, NodeState};
 
-/// Returns the availability of the `listed` keys, and of those that no running node could list.
-/// Returns `None` if nothing has failed.
+/// Counts the unavailable keys. Returns `None` if all nodes serve and there is no partition.
+///
+/// `listed` has the keys that the running nodes store. A key whose replicas are all down may be
+/// missing from it, so such keys are taken from the acknowledged writes in `acks`.
 pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<Availability> {
     let serving = world.hosts.ids_where(|id, _| {
         matches!(world.state(id), NodeState::Up | NodeState::Joining | NodeState::Leaving)
@@ -18,7 +20,7 @@ pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<
         return None;
     }
 
-    // The nodes that each coordinator can reach. Most coordinators reach the same ones.
+    // A view is the sorted list of nodes that a coordinator can reach. Most have the same view.
     let mut views: BTreeSet<Vec<NodeId>> = BTreeSet::new();
     for &coordinator in &serving {
         let reachable =

@@ -14,8 +14,8 @@ use crate::api::{
     ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
 };
 
-/// The events between two reports of a ring change. They carry whole pages of keys, so they take
-/// long.
+/// The number of events between two progress reports of a ring change. It is low because these
+/// events carry whole pages of keys, and so are slow.
 const EVENTS_PER_REPORT: u64 = 2_000;
 /// The requests that a bulk command has in flight: enough for group commit, and few enough for the
 /// CPU cache.
@@ -109,7 +109,8 @@ impl Cluster {
         jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()
     }
 
-    /// Runs events until a command is done. `started` is the result of starting it.
+    /// Runs events until an admin command is done. `started` is the result of starting it: the
+    /// command in progress, which is polled after each event.
     fn finish_admin(
         &mut self,
         command: &AdminCommand,
@@ -123,8 +124,9 @@ impl Cluster {
                 break result;
             }
 
-            // A replay pauses the clock at its stop time, so that the job is polled there. A job
-            // that does not stop then runs on.
+            // A replayed command must be interrupted at the same virtual time as the original. So
+            // the clock halts at that time, and the next poll sees the interrupt. If the job
+            // continues regardless, the later events run as usual.
             if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
                 && self.world.now < at
             {
@@ -144,8 +146,8 @@ impl Cluster {
             }
         };
 
-        // The nodes do not all drop their keys at the same moment, so the history begins after the
-        // last has.
+        // Clearing the data starts a new client history. It starts only when the command has ended,
+        // because the nodes do not all drop their keys at the same moment.
         let is_clear = matches!(command, AdminCommand::ClearData);
         let may_have_happened = match &result {
             Ok(_) => true,

@@ -4,10 +4,13 @@
 //! operations continue. A [task](LeaderTask) that the leader starts by itself also counts as a
 //! change. If the leader dies, its successor resumes at the stage in the newest committed topology.
 //! If there is no stage, the change has completed or aborted, and either way the ring is intact
-//! (MOVE-4).
+//! (invariant MOVE-4).
+//!
+//! An operator's command runs as a *job* (`admin/job.rs`), which waits here for the result of its
+//! change. Besides joins and removals, a change can be a repair, or a *clear* of all data.
 //!
 //! A node that has left the ring stays up until it has replied to its clients, so a removal fails
-//! no requests.
+//! no requests. Meanwhile the node is *retiring*.
 //!
 //! The [`ChangeLog`] follows a change through these calls:
 //!
@@ -41,14 +44,14 @@ use crate::api::{AdminCommand, AdminResult, Error, PairReport, RepairReport, Rin
 #[derive(Debug, Default)]
 pub(super) struct ChangeLog {
     running: Option<ObservedChange>,
-    /// A completed removal whose nodes still have clients, with its report.
+    /// A completed removal whose nodes have not stopped yet, with its report.
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair that was lost with its leader. The next idle leader starts it again.
     retry: Option<ChangeWaiter>,
     /// True while nodes that are out of the ring must keep running: see
     /// [`ChangeLog::stop_former_members`].
     has_former_members: bool,
-    /// The result of the last change that no job waited for.
+    /// The last result that no job has taken, as after an interrupt, with its command.
     unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
     /// The last outcome of each of the leader's own tasks, until it is reported.
     tasks: BTreeMap<LeaderTask, ChangeOutcome>,
@@ -60,7 +63,7 @@ pub(super) struct ObservedChange {
     id: ChangeId,
     leader: NodeId,
     origin: ChangeOrigin,
-    /// Present if nodes join or leave.
+    /// Compares the data that moves with what has to move. Present only if nodes join or leave.
     tracker: Option<MoveTracker>,
     /// The data that moved under earlier leaders.
     moved_before: TransferStats,
@@ -75,7 +78,7 @@ pub(super) struct ObservedChange {
 #[derive(Debug)]
 pub(super) struct ChangeWaiter {
     pub(super) command: AdminCommand,
-    /// The number of keys that were visible when a clearing was submitted.
+    /// For a clear, the number of keys that had a value when it was submitted.
     pub(super) cleared_keys: u64,
     pub(super) reply: Sender<Result<AdminResult, Error>>,
 }
@@ -116,14 +119,14 @@ impl ChangeLog {
         }
     }
 
-    /// Gives the result of a change to its job.
+    /// Gives the result of a change to its job, if the operator has asked for the change.
     fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
         if let Some(waiter) = change.waiter {
-            self.answer(waiter, result);
+            self.send_result(waiter, result);
         }
     }
 
-    fn answer(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
+    fn send_result(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
         // Sending fails if the job has been dropped, as after a timeout or an interrupt.
         if let Err(SendError(result)) = waiter.reply.send(result) {
             self.keep_unclaimed(waiter.command, result);
@@ -144,6 +147,7 @@ impl ChangeLog {
         self.current().is_none() && self.retry.is_none() && !self.has_former_members
     }
 
+    /// Follows a task that the leader has started by itself.
     pub(super) fn on_task_begun(
         &mut self,
         world: &World,
@@ -151,7 +155,7 @@ impl ChangeLog {
         id: ChangeId,
         task: LeaderTask,
     ) {
-        // A deposed leader may not know yet that it is deposed.
+        // Ignore a task from an older term, whose leader does not know yet that it is deposed.
         if id.term == world.ready_term {
             self.running =
                 Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
@@ -182,18 +186,18 @@ impl ChangeLog {
         leader: NodeId,
         waiter: ChangeWaiter,
     ) {
-        let answer =
+        let admitted =
             world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
-        let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
+        let (id, change) = match admitted.unwrap_or(Err(Rejection::NotLeader(None))) {
             Ok((id, change)) => (id, change),
             Err(rejection) => {
-                self.answer(waiter, Err(world.hosts.rejected(rejection)));
+                self.send_result(waiter, Err(world.hosts.rejected(rejection)));
                 self.stop_former_members(world, observers);
                 return;
             }
         };
 
-        // The change is noted before the leader's first requests and events are handled.
+        // Record the change now, before the caller handles the leader's first requests and events.
         let tracker = track(world, &change);
         let origin = ChangeOrigin::Operator(change);
         let change = ObservedChange {
@@ -209,8 +213,10 @@ impl ChangeLog {
         self.running = Some(change);
     }
 
-    /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is
-    /// already complete.
+    /// Decides what becomes of the running change under a new `leader`. `resumed` is the new id of
+    /// the unfinished change that the leader has found in the topology, if any.
+    ///
+    /// Returns the change if it turns out to be complete. The caller must then [end](Self::end) it.
     pub(super) fn take_over(
         &mut self,
         world: &World,
@@ -218,7 +224,8 @@ impl ChangeLog {
         leader: NodeId,
         resumed: Option<ChangeId>,
     ) -> Option<ObservedChange> {
-        // Assume for now that no job knows the resumed change. If one does, this is replaced below.
+        // Follow the resumed change without a job for now. If it continues the previous change,
+        // that one takes its place below.
         let previous = self.running.take();
         if let Some(id) = resumed {
             self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Resumed, world.now));
@@ -231,18 +238,19 @@ impl ChangeLog {
         }
         observers.observe(world, Observation::ChangeTakenOver { leader, from: change.leader });
 
-        // An old leader that is paused or partitioned has not abandoned the change yet.
+        // An old leader that is paused or partitioned still runs the change, so `on_abandoned` has
+        // not saved its progress.
         let moved = machine(world, &change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
         let former_leader = mem::replace(&mut change.leader, leader);
 
-        // The topology names no stage for a repair, so it begins again.
+        // A repair leaves no stage in the topology from which to resume, so it begins again.
         if let ChangeOrigin::Operator(Change::Repair) = change.origin {
             self.retry = change.waiter;
             return None;
         }
-        // A clear is not retried: if the second try were refused, its error would deny what the
-        // first may have done.
+        // A clear is not retried. The old leader may have deleted the data already, and a refused
+        // retry would then wrongly report that nothing was changed.
         if let ChangeOrigin::Operator(Change::Clear(_)) = change.origin {
             self.deliver(
                 change,
@@ -262,17 +270,19 @@ impl ChangeLog {
         if change.has_taken_effect(world) {
             return Some(change);
         }
-        // The former leader need not be silent: it may have been deposed before it began.
+        // The change is lost. That does not mean that the former leader is unreachable: it may have
+        // been deposed before it began the change.
         observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
         self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.name(former_leader) }));
         None
     }
 
-    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None`
-    /// if it is too early.
+    /// Stops the nodes that are out of the ring, and returns notes for the operator.
     ///
-    /// A leader that has finished another's change may hold the new ring only in memory. After a
-    /// power loss it would need the former voters once more.
+    /// Stops none and returns `None` until a member has fsynced the new topology. A leader that has
+    /// finished its predecessor's change may hold that topology only in memory. A power loss would
+    /// take it back to the old one, where it needs the former members' votes.
+    /// [`ChangeLog::on_commit`] tries again.
     fn stop_former_members(
         &mut self,
         world: &mut World,
@@ -333,7 +343,8 @@ impl ChangeLog {
         );
 
         match origin {
-            ChangeOrigin::Operator(request) => match change.check(world, &request, outcome) {
+            ChangeOrigin::Operator(request) => match change.check_outcome(world, &request, outcome)
+            {
                 Ok(moved) if change.is_removal() => {
                     return Some(Removal::new(world, observers, change, moved));
                 }
@@ -400,8 +411,8 @@ impl ChangeLog {
         true
     }
 
-    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited
-    /// for it. Returns true if that ends a removal.
+    /// Handles the end of a WAL commit at some node. If it has made the topology durable, the nodes
+    /// that are out of the ring can stop. Returns true if that ends a removal.
     pub(super) fn on_commit(&mut self, world: &mut World, observers: &mut Observers) -> bool {
         if !self.has_former_members {
             return false;
@@ -419,7 +430,8 @@ impl ChangeLog {
 }
 
 impl Removal {
-    /// Takes a removal that is complete. If it was forced, writes off the data of its nodes.
+    /// Takes a removal that is complete. If it was forced, tells the checkers that the data of its
+    /// nodes is gone, and learns from them which keys are lost.
     fn new(
         world: &World,
         observers: &mut Observers,
@@ -464,7 +476,7 @@ impl ObservedChange {
 
     /// Returns the data that has moved if the operator's `request` has succeeded, or else the error
     /// for the operator.
-    fn check(
+    fn check_outcome(
         &self,
         world: &World,
         request: &Change,
@@ -545,12 +557,12 @@ pub(super) fn move_report(
 ) -> RingChangeReport {
     let pairs = PairReport::all(moved, |node| world.hosts.name(node));
 
-    // A recount would miss the keys whose replicas are all down.
+    // The tracker has counted the keys as they were when the change began. Count them again if
+    // they may differ now, unless that would miss keys whose replicas are all down.
     let has_live_replica =
         |owners: &[NodeId]| owners.iter().any(|node| !world.hosts.is_down(*node));
     let sees_all_keys =
         world.topology.ring().ranges().all(|(_, owners)| has_live_replica(owners.as_slice()));
-    // Listing the keys takes long, so a quiet change skips it.
     if sees_all_keys && tracker.needs_recount(&pairs, world.held_copies()) {
         tracker.recount(&world.stored_keys(), |node, key| {
             // A replica that has died since its transfer still has the copy on its disk.

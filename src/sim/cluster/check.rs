@@ -1,16 +1,16 @@
 //! The invariant checkers. They consume [observations](super::world::observation) and never modify
 //! the world.
 //!
-//! The modules check the following:
+//! [`observe`] receives every observation, checks that each message fits into a frame, and calls:
 //!
-//! - [`observe`] (always): that each message fits into a frame; it gives each observation to the
-//!   others.
-//! - [`answers`], [`losses`] (always): the order of writes; they keep the [`ack_history`].
-//! - [`guarantees`] (always): each reply to a client.
-//! - [`state`] (on [`Cluster::check`](super::Cluster::check)): the present state.
+//! - [`answers`], which checks the order of writes, and records them in the [`ack_history`].
+//! - [`losses`], which records there the data that nodes lose to faults and ring changes.
+//! - [`guarantees`], which checks each reply to a client.
 //!
-//! [`rules`] states the invariants independently of any cluster. [`truth`] and [`disks`] supply the
-//! facts.
+//! [`state`] checks the present state, and runs only on [`Cluster::check`](super::Cluster::check).
+//!
+//! [`rules`] states the invariants independently of any cluster. [`truth`] says what the nodes must
+//! know by now, and [`disks`] what they would find after a power loss.
 //!
 //! Checking every message and event is too slow for the prompt. That is left to the watcher in
 //! `tests/campaign/watcher.rs`, an external [`Observer`](super::observers::Observer).
@@ -40,25 +40,28 @@ use crate::api::CheckReport;
 /// The state of all checkers.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Checkers {
-    /// The start and the epoch of the last repair that reached every node.
+    /// The start time and the final epoch of the last complete repair; `None` if it skipped a node.
     last_full_repair: Option<(Time, Epoch)>,
     pub last_puts: LastPuts,
-    /// The time from which no version is ahead because a clear had a version in the future.
+    /// After a clock skew, `clear --data` may get a version in the future, and so do the writes
+    /// that follow it. This is the time from which new versions follow the clock again.
     clear_effects_end: Time,
-    /// The nodes that a forced removal has taken out of the ring, until their data is written off.
+    /// The nodes that a forced removal has taken out of the ring, until [`Checkers::write_off`]
+    /// records their data as lost.
     removed_by_force: Vec<NodeId>,
+    /// The acknowledged and indeterminate writes.
     pub acks: AckHistory,
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,
     /// The first [`MAX_FINDINGS`] violations detected during the run.
     pub violations: Vec<Violation>,
-    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed
-    /// joiner is reused.
+    /// For each node id, the highest gossip incarnation on a disk that was later corrupted or
+    /// removed. Other nodes may still remember it, even for a new node that reuses the id.
     former_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,
-    /// The node that is serving a get in the current event. It is reset if the node refuses the
-    /// get.
+    /// The node that reads a value for a get in the current event, unless it refuses the get. The
+    /// read is counted when the event ends, for comparison with the store's counter (STAT-1).
     reader: Option<NodeId>,
 }
 
@@ -73,18 +76,18 @@ impl Checkers {
     }
 }
 
-/// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do
-/// not remember that.
+/// Tells whether a node is known to have held a version of a key, or a newer one. Only the external
+/// observer remembers that, so without one the result is always false.
 pub(in crate::cluster) type HasHeld<'a> = &'a dyn Fn(NodeId, &Key, Version) -> bool;
 
-/// The last times at which replicas got a write from a client or a hint. Replicas may differ after
-/// that (REP-2).
+/// The last times at which replicas got a write from a client or a hint. A repair must leave the
+/// replicas of a key equal (REP-2), but only if no such write has arrived since the repair began.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct LastPuts {
-    /// The time that counts for all keys.
+    /// The time of the last write that was not tracked per key. It counts as a write of every key.
     all_keys: Time,
-    /// If present, a write counts only for its own key. That checks more, but costs a lookup for
-    /// each write.
+    /// The last write of each key, while [`LastPuts::keep_by_key`] is on. More keys can then be
+    /// checked, but each write costs a lookup.
     by_key: Option<BTreeMap<Key, Time>>,
 }
 

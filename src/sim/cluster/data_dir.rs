@@ -4,9 +4,17 @@
 //! the first topology; an interrupted creation starts over (see
 //! [`Directory`](kvsim_core::storage::directory::Directory)).
 //!
-//! Recovery reads only the WALs. Each holds the last topology that its node adopted, and the newest
-//! wins. Every node adopts that topology, and any unfinished change resumes. A node directory that
-//! is not in the topology is left over from a removal or a failed join, and is moved aside.
+//! Each WAL (*log*) holds the last topology that its node adopted, and the newest of them decides
+//! which nodes the cluster has. [`recover`] takes these steps:
+//!
+//! 1. `scan` replays every log, and finds the newest topology.
+//! 2. `check_logs` deals with the nodes whose log is missing.
+//! 3. `start_recovered` starts the nodes, and makes them adopt that topology.
+//! 4. *Leftovers* are moved aside: the directories of removed nodes and of failed joins.
+//! 5. `settle_recovered` waits for a leader, which resumes any unfinished ring change.
+//!
+//! Beside the logs, the directory has small [metadata files](Note). The *shutdown marker* says
+//! where each log ended at a clean close, and the *marks* say how far each log was synced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,17 +49,19 @@ use crate::api::{Error, OpenReport};
 struct ClusterScan {
     /// The newest topology in any log.
     newest: Option<Arc<Topology>>,
-    /// The newest appointment of voters that a node has accepted, and does not know to be
-    /// committed.
+    /// The newest [appointment](kvsim_core::protocol::election#an-appointment) of new voters that a
+    /// node has accepted, but not seen committed.
     appointment: Option<Arc<Topology>>,
     /// The newest term in any log.
     term: u64,
-    /// The newest time in any log.
+    /// The newest time of any entry or clock record in any log.
     time: Time,
     /// The newest clock record in any log. A skewed clock has no effect on it.
     clock: Time,
     cache: TopologyCache,
+    /// The contents of the shutdown marker.
     closed: ClosedWals,
+    /// The outcome of each log's recovery, by node name.
     logs: BTreeMap<String, WalRecovery>,
     /// The stores of the logs that have any record, until their nodes start.
     stores: BTreeMap<String, (Store, RecoveredState)>,
@@ -94,7 +104,8 @@ impl ClusterDir {
             logs.into_iter().map(open).collect()
         };
 
-        // Whether an incomplete log matters is known only once the newest topology is.
+        // A corrupt or incomplete log matters only if its node is a member, and the members are
+        // known only after all logs.
         let mut incomplete = IncompleteWals::default();
         for (name, result) in opened {
             if let Err(error) = result.and_then(|(store, state)| scan.add(&name, store, state)) {
@@ -126,7 +137,8 @@ impl ClusterDir {
 }
 
 impl ClusterScan {
-    /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
+    /// Adds the log that `store` has just replayed. Fails if the log contradicts the shutdown
+    /// marker, which means that it comes from a copy of the directory.
     fn add(&mut self, name: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
         self.clock = self.clock.max(state.clock);
@@ -155,26 +167,26 @@ impl ClusterScan {
             self.newest = Some(topology);
         }
         self.logs.insert(name.to_owned(), state.wal.clone());
-        // An empty log may yet be marked as lost, which only the next opening sees.
+        // `check_logs` may still mark an empty log as lost. Only a store that is opened
+        // afterwards sees that, so this one is not kept.
         if state.wal.records > 0 {
             self.stores.insert(name.to_owned(), (store, state));
         }
         Ok(())
     }
 
-    /// Makes sure that the newest topology names the voters that are to elect the first leader: the
-    /// appointed ones after an appointment, and founding voters if it has none.
+    /// Makes sure that the newest topology names the voters that must elect the first leader.
     fn choose_voters(&mut self) {
         let Some(newest) = &self.newest else { return };
         let record = newest.record();
-        // The former voters start too. They must know of the appointment, or they would elect a
-        // leader of their own.
+        // An appointment skips many epochs, so a gap after `newest` means that no node has adopted
+        // it. All nodes must start with it, or the former voters would elect a leader of their own.
         if let Some(appointment) = self.appointment.take()
             && appointment.epoch() > record.epoch.next()
         {
             self.newest = Some(appointment);
         } else if record.voters.is_empty() && !record.members.is_empty() {
-            // The embedded store has no elections.
+            // The embedded store wrote this topology. It has no elections, and so no voters.
             let voters = founding_voters(&record.members);
             self.newest =
                 Some(Arc::new(Topology::new(TopologyRecord { voters, ..newest.next_record() })));
@@ -203,7 +215,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     create_founders(cluster, &members)?;
     hurry_election(cluster);
 
-    // A missing note would look like a deleted one.
+    // Write the power loss counts although all are zero, or the file would look deleted.
     cluster.world.dir.save_power_losses()?;
     // The directory counts as created only now that all logs hold the first topology.
     cluster.world.dir.directory.finish_creation()?;
@@ -219,21 +231,22 @@ pub(super) fn recover(
     let mut options = cluster.world.store_options();
     options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
     let mut scan = cluster.world.dir.scan(names, &options)?;
-    find_logs(&cluster.world, &scan, report)?;
+    check_logs(&cluster.world, &scan, report)?;
 
-    // The note of the last close must go before any log grows. After a crash, that log would not
-    // match the note.
+    // Remove the shutdown marker before any log grows. Otherwise, after a crash, the longer log
+    // would seem to come from a copy of the directory.
     cluster.world.dir.directory.forget_closed()?;
-    let boots =
+    let boot_ids =
         scan.stores.iter().filter_map(|(name, (store, _))| Some((name.as_str(), store.boot()?)));
-    cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
+    cluster.world.dir.load_power_losses(boot_ids, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
 
-    // Leftovers go only now: the one log with the newest topology may belong to a node that has
-    // left. The files of the last node stay as long as FORMAT says that there is one.
+    // Remove leftovers only now, because one of them may have been the only log with the newest
+    // topology. If the last node has left, the FORMAT file must record that first. Otherwise the
+    // next start would report that all logs are missing.
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
-    let is_recorded = cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok();
-    if has_nodes || is_recorded {
+    let is_format_updated = cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok();
+    if has_nodes || is_format_updated {
         for name in &scan.leftovers {
             if let Err(why) = cluster.world.dir.remove(name) {
                 report.notes.push(files_remain(name, &why));
@@ -256,7 +269,8 @@ fn settle_recovered(
 ) -> Result<(), Error> {
     let unfinished = unfinished_change(&cluster.world, newest);
     hurry_election(cluster);
-    // All nodes have the newest topology now, which completes a clearing that only some logs had.
+    // A `clear` may have reached only some logs. All nodes have adopted it with the newest
+    // topology, so tell the checkers that the data is gone.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
 
     // The leader resumes the change that the topology names. If that removes the last node, no
@@ -277,7 +291,7 @@ fn settle_recovered(
         report.notes.extend(resumed_change_notes(cluster, &topology));
     }
 
-    let nodes = cluster.world.hosts.ids_where(|_, _| true);
+    let nodes: Vec<NodeId> = cluster.world.hosts.ids().copied().collect();
     let mut timer = WaitTimer::new(cluster.world.now);
     let notes = cluster.run_until(|cluster| poll_settled(cluster, &nodes, &mut timer))?;
     report.notes.extend(notes);
@@ -325,23 +339,23 @@ fn resumed_change_notes(cluster: &mut Cluster, topology: &Topology) -> Vec<Strin
     notes
 }
 
-/// Reports the log of each node that the newest topology names. Refuses or replaces one that is
-/// missing.
-fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+/// Reports the log of each node that the newest topology names. A missing log is an error, or with
+/// `--recover prefix` is marked as lost.
+fn check_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
     for member in newest.nodes() {
         let name = &*member.name;
         let is_joiner = !newest.record().members.contains(&member);
 
-        // A member's log holds at least a topology, so an empty log is not the one that it left,
-        // unless recovery has just set all of it aside, and recorded that loss.
         match scan.logs.get(name) {
+            // Every member has logged a topology, so an empty log counts as missing. It may be
+            // empty only if recovery has just set all of it aside, or if its node is still joining.
             Some(log) if log.records > 0 || log.set_aside.is_some() || is_joiner => {
                 report.notes.extend(log.note(name));
                 report.recovered.push((name.to_owned(), log.records));
             }
-            // The old owners still hold all that a joiner may have acknowledged, and it is copied
-            // again.
+            // In the first stages a joiner needs no log. The old owners still hold all the data
+            // that it may have acknowledged, and that data is copied again.
             None if is_joiner
                 && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) =>
             {
@@ -372,8 +386,8 @@ fn start_recovered(
         let name = &*member.name;
         cluster.world.insert_host(&member, &mut cluster.observers);
 
-        // Each node checks its own log. It needs no marks of the others, which would take memory
-        // for every pair.
+        // A log that ends before its mark was rolled back. Give each node only its own mark to
+        // check, because all marks on all nodes would take memory for every pair.
         let mut witness = marks.clone();
         witness.retain(|node| node == member.id);
         let opened = scan.stores.remove(name);
@@ -394,7 +408,7 @@ fn start_recovered(
 
     cluster.observers.checkers.recover_ack_history(&cluster.world)?;
     for member in newest.nodes() {
-        fence(cluster, member.id, newest)?;
+        adopt_durably(cluster, member.id, newest)?;
     }
     Ok(())
 }
@@ -403,14 +417,15 @@ fn start_recovered(
 fn resume_clock(world: &mut World, scan: &ClusterScan) {
     let session_end = match scan.closed.time {
         Some(close_time) => close_time.max(scan.clock),
-        // The marker of an earlier release has no time, but then every node has logged it.
+        // A shutdown marker from an earlier release has no time, but the clock records have it.
         None if scan.closed.is_known() => scan.clock,
+        // The session did not close cleanly.
         None => scan.time,
     };
     world.now = world.now.max(session_end + Duration::from_micros(1));
 
-    // A version from after that end comes from a wrong clock. Following it would expire keys, so it
-    // counts as the effect of a past skew instead.
+    // A version that is newer than that end comes from a skewed clock. Moving virtual time up to it
+    // would expire keys, so it is recorded as the effect of a past skew instead.
     if scan.time > session_end {
         let skew = scan.time.since(session_end);
         world.faults.highest_skew = skew.as_micros().try_into().unwrap_or(i64::MAX);
@@ -420,7 +435,7 @@ fn resume_clock(world: &mut World, scan: &ClusterScan) {
 
 /// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may
 /// still serve.
-fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
+fn adopt_durably(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
     cluster.with_node(id, |node, now| node.adopt(now, topology));
     let Some(process) = cluster.world.hosts.process(id) else { return Ok(()) };
     if process.replica().commit(Durability::Synced).is_ok() {

@@ -1,8 +1,8 @@
 //! Runs one event: delivers it to its node, and routes the node's outputs to the network, a client
-//! or the change log.
+//! or the [tracker of ring changes](super::change).
 //!
-//! Handling an output may call a node again. The order of these nested calls is part of the event
-//! hash.
+//! Handling an output may call a node again. Reordering these nested calls changes the hash of the
+//! run's events.
 
 use kvsim_core::node::{ClientOp, Node, NodeEvent, NodeOutput, Now};
 use kvsim_core::protocol::agent::{AgentEvent, ChangeId};
@@ -19,6 +19,8 @@ use crate::api::workload::WorkloadRequest;
 use crate::api::{AdminCommand, Error, KeyAction, RequestOptions};
 
 impl Cluster {
+    /// Runs one event. The world passes an event to its node, and returns true if the node has run
+    /// and so may have outputs.
     pub(super) fn play(&mut self, event: SimEvent) {
         self.observers.observe(&self.world, Observation::Playing(&event));
         match event {
@@ -38,6 +40,7 @@ impl Cluster {
             SimEvent::Committed { node, generation } => {
                 if self.world.finish_commit(node, generation, &mut self.observers) {
                     self.handle_outputs(node);
+                    // A removal may have waited only for this WAL commit.
                     if self.changes.on_commit(&mut self.world, &mut self.observers) {
                         self.retry_change();
                     }
@@ -56,6 +59,7 @@ impl Cluster {
                     self.crash(node, power_loss);
                 }
             }
+            // A trap has fired: a fault that waits for one chosen message or fsync.
             SimEvent::Crash { node, power_loss, down_for } => {
                 if self.crash(node, power_loss) {
                     self.observers.observe(&self.world, Observation::TrapKilled);
@@ -78,8 +82,8 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Played);
     }
 
-    /// Kills a node or cuts its power. Returns false if it was down already, or if its files could
-    /// not be cut.
+    /// Kills a node or cuts its power. Returns false if it was down already, or if the power loss
+    /// could not truncate its files.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
         let name = self.world.hosts.name(node);
         if power_loss { self.power_loss(&name).is_ok() } else { self.kill(&name).is_ok() }
@@ -101,8 +105,8 @@ impl Cluster {
         // All nodes share one buffer. A nested call finds it taken, and uses a new one.
         let mut outputs = std::mem::take(&mut self.outputs);
 
-        // Handling an output may call the node again, or remove it. So each round looks the node up
-        // anew.
+        // Handling an output may call the node again, or remove it. So each iteration looks the
+        // node up anew.
         while let Some(process) = self.world.hosts.process_mut(id) {
             process.node.swap_outputs(&mut outputs);
             if outputs.is_empty() {
@@ -175,7 +179,8 @@ impl Cluster {
     /// Handles a leader that has become ready to propose. `resumed` is the change that it found in
     /// the topology.
     fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
-        // A deposed leader may learn late that a majority accepted its proposal.
+        // A deposed leader may learn late that a majority accepted its first proposal, and report
+        // that it is ready after its successor has.
         if term < self.world.ready_term {
             return;
         }
@@ -191,6 +196,7 @@ impl Cluster {
         self.retry_change();
     }
 
+    /// Ends a ring change. After a complete removal, the removed nodes must leave first.
     fn end_change(&mut self, change: ObservedChange, outcome: ChangeOutcome) {
         let removal = self.changes.end(&mut self.world, &mut self.observers, change, outcome);
         if let Some(removal) = removal {
@@ -210,7 +216,8 @@ impl Cluster {
         self.retry_change();
     }
 
-    /// Starts the repair that was lost with its leader, if the present leader is idle.
+    /// Restarts a repair whose leader was lost while running it, if there is one and the present
+    /// leader is idle. Call it whenever a change ends or a new leader is ready.
     pub(super) fn retry_change(&mut self) {
         if let Some((leader, waiter)) = self.changes.take_retry(&self.world) {
             self.changes.begin(&mut self.world, &mut self.observers, leader, waiter);
@@ -218,7 +225,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a simulated client's next attempt.
+    /// Sends a simulated client's next attempt at `request`. Without one, begins a new request.
     fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
         if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, request) {
             let started = request.and_then(|request| {

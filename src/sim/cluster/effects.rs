@@ -8,7 +8,7 @@
 //!
 //! The nodes are unaware of this wait. It excludes slow or unreachable replicas, periodic fsyncs,
 //! hinted handoff and anti-entropy, so stale reads and lost writes remain easy to demonstrate.
-//! Library calls never wait for effects.
+//! Library calls never wait for effects. The wait itself is `Cluster::await_effects`.
 //!
 //! Tests: `tests/integration/cli/effects.rs`.
 
@@ -31,7 +31,9 @@ pub(super) struct Effects {
     operations: VecDeque<OperationId>,
     /// The messages of those requests that are neither answered nor lost.
     unanswered: BTreeSet<ReplicaRequest>,
+    /// True if nodes or links have come up, so the prompt waits until gossip has spread that.
     pub needs_gossip: bool,
+    /// True if a cluster has started, so the prompt waits for its first election.
     pub needs_leader: bool,
 }
 
@@ -85,7 +87,7 @@ impl Effects {
         }
     }
 
-    /// Attributes the next request to the command.
+    /// Records that the next client operation belongs to the command.
     pub(super) fn expect_request(&mut self, world: &World) {
         push_bounded(
             &mut self.operations,
@@ -95,6 +97,7 @@ impl Effects {
     }
 
     /// Returns true if a healthy replica still owes a reply to one of the command's requests.
+    /// `has_workload` is true while background clients are running.
     pub(super) fn awaits_replica(&self, world: &World, has_workload: bool) -> bool {
         // Waiting for an overloaded node would mean waiting for the background clients.
         let is_overloaded = |node| has_workload && world.was_overloaded(node, world.now);
@@ -106,8 +109,8 @@ impl Effects {
     }
 }
 
-/// Returns true until each voter follows a leader, and has synced its vote. A later sync would
-/// cover the first put too.
+/// Returns true until each voter that is up follows a leader, and has synced its vote. If that
+/// fsync came after the user's first put, it would make the put durable too.
 pub(super) fn is_electing(world: &World) -> bool {
     for &id in &world.topology.record().voters {
         if !world.hosts.is_readable(id) {
@@ -124,7 +127,7 @@ pub(super) fn is_electing(world: &World) -> bool {
     false
 }
 
-/// Returns the first observer and node for which [`is_misjudged`] holds.
+/// Returns the first `(observer, node)` for which [`is_misjudged`] holds.
 pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
     for observer in world.ring_members() {
         for member in world.ring_members() {

@@ -94,6 +94,7 @@ impl FaultInjection for Cluster {
 
     fn cut_power(&mut self, name: &str) -> Result<PowerLossReport, Error> {
         let id = self.changes.prepare_crash(&self.world, name)?;
+        // A store records a boot id only while it acknowledges unsynced writes.
         let syncs_always = self.world.hosts.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
         Ok(PowerLossReport { node: name.to_owned(), unsynced_bytes, syncs_always })
@@ -143,11 +144,12 @@ impl FaultInjection for Cluster {
             }
         }
 
-        // During a partition each side keeps its own version, so no conflict is resolved yet.
+        // Report all new conflicts: writes that were accepted without seeing each other, of which
+        // one has won. While a partition remains, each side keeps its own version, so none has won.
         let conflicts = if self.world.network.is_partitioned() {
             Vec::new()
         } else {
-            self.observers.checkers.acks.report_conflicts(None)
+            self.observers.checkers.acks.report_all_conflicts()
         };
 
         let notes = self.notes_after_heal(scope, &ended);
@@ -156,14 +158,15 @@ impl FaultInjection for Cluster {
 }
 
 impl Cluster {
-    /// Tells the operator what a heal has left as it was: it restarts no node, and takes back no
-    /// version from a skewed clock.
+    /// Returns notes on the effects that outlast the `ended` faults: stopped WALs and busy disks,
+    /// nodes that are still down, and versions that a skewed clock has put into the future.
     fn notes_after_heal(&self, scope: HealScope, ended: &[Fault]) -> Vec<String> {
         let mut notes = Vec::new();
         if matches!(scope, HealScope::Disk | HealScope::All) {
             notes.extend(self.world.hosts.ids().filter_map(|id| self.world.disk_note(*id)));
         }
         if scope == HealScope::All {
+            // Suggest no restart for a node that `removenode --force` is removing.
             let given_up = self.world.hosts.given_up();
             for name in self.world.hosts.down_nodes() {
                 if !given_up.contains(&name) {

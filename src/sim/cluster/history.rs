@@ -1,4 +1,9 @@
-//! The history of [`Backend`](crate::api::Backend) requests, simulated clients and faults.
+//! Feeds a simulated cluster's client requests and faults into a [`HistoryRecorder`], so that they
+//! can be checked for linearizability. The requests come from [`Backend`](crate::api::Backend)
+//! calls and from simulated clients.
+//!
+//! For each request, the cluster calls [`HistoryRecorder::begin`], then [`SimHistory::on_started`],
+//! and once there is a response [`SimHistory::on_answer`].
 //!
 //! Recording begins with `Records::start_history`. The cluster owns the history, so going back in
 //! time rewinds it too.
@@ -13,15 +18,19 @@ use super::world::World;
 use crate::api::{Error, OpReport};
 use crate::history::{HistoryRecorder, Ownership, Ticket};
 
+/// The default history is off: its recorder has no room, so it counts as full.
 #[derive(Debug, Default)]
 pub(super) struct SimHistory {
     pub(super) recorder: HistoryRecorder,
+    /// The recorder's handle for each request that is in flight.
     tickets: BTreeMap<OperationId, Ticket>,
     /// The coordinator that was chosen for the latest request, even if it has refused it.
     pub(super) coordinator: Option<NodeId>,
 }
 
 impl SimHistory {
+    /// Returns a history that records. Keys in a data directory of an earlier session may already
+    /// have values, so the recorder is told whether the directory is new.
     pub(super) fn enabled(world: &World) -> SimHistory {
         let ownership =
             if world.dir.directory.is_new { Ownership::Exclusive } else { Ownership::Inherited };
@@ -36,13 +45,14 @@ impl SimHistory {
     /// Records the faults that are on now.
     #[inline(never)]
     pub(super) fn note_faults(&mut self, world: &World) {
-        // A campaign records nothing, so it need not format the faults.
+        // Skip formatting the faults if they would not be recorded, as in a campaign.
         if !self.recorder.is_full() {
             self.recorder.note_faults(world.disturbances(), world.now);
         }
     }
 
-    /// Records the coordinator of a request, and its end if it was refused at once.
+    /// Records the coordinator of a request, and its end if it was refused at once. `ticket` is
+    /// `None` if the request is not recorded. `via` is the coordinator that the client asked for.
     pub(super) fn on_started(
         &mut self,
         world: &World,

@@ -1,8 +1,9 @@
 //! Read-only queries about keys, nodes and the ring. They take no virtual time.
 //!
-//! The simulator knows the truth, but `leader` and `member_views` report what each node has learned
-//! from gossip and heartbeats. Views may differ, and they are wrong for a while after every fault.
-//! A node that is down or paused cannot be asked.
+//! Most queries report the true state, which the simulator knows. But `leader` and `member_views`
+//! ask each node's *agent*, which runs gossip and elections, for what it has learned. These *views*
+//! may differ, and they are wrong for a while after every fault. A node that is down or paused
+//! cannot be asked.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -56,7 +57,8 @@ pub struct Inspector<'a> {
 }
 
 impl<'a> Inspector<'a> {
-    /// Describes the requests that stopped commands have left in flight, oldest first.
+    /// Describes the requests that are still in flight because their command was stopped before the
+    /// reply, oldest first.
     pub fn requests_in_flight(&self) -> Vec<InFlightReport> {
         self.replies.describe_in_flight(self.world, &self.observers.trace)
     }
@@ -137,13 +139,15 @@ impl<'a> Inspector<'a> {
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.hosts.term_of(*id));
         let term = match leader {
             Some(leader) => world.hosts.term_of(leader),
+            // Without a leader, show the newest term, or the last leader's if no node responds.
             None => {
                 let terms = responsive_agents(world).map(|(id, _)| world.hosts.term_of(id));
                 terms.max().unwrap_or(world.ready_term)
             }
         };
 
-        // The term must match too, because one node may lead in several terms.
+        // Split the nodes into those that know the leader, and the others. The term must match too,
+        // because one node may lead in several terms.
         let mut known_to = Vec::new();
         let mut others = Vec::new();
         for (id, agent) in responsive_agents(world) {
@@ -205,8 +209,7 @@ impl<'a> Inspector<'a> {
             }
         }
 
-        // The notes name the views that are missing, which matters only if all views were asked
-        // for.
+        // If all views were asked for, add a note for the nodes that could not be asked.
         let mut notes = Vec::new();
         if seen_by.is_none() {
             notes = down_note(
@@ -223,6 +226,7 @@ impl<'a> Inspector<'a> {
                 }
             }
         }
+        // Also note each observer that runs but refuses requests.
         for &(id, _) in &observers {
             notes.extend(outage_note(&world.hosts.name(id), world.state(id)));
         }
@@ -238,7 +242,8 @@ impl<'a> Inspector<'a> {
         })
     }
 
-    /// Returns the stage and the percent done of the change in progress.
+    /// Returns the stage and the percent done of the change in progress. The stage is `None` while
+    /// the change is in none, as for a repair.
     pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
         self.changes.progress(self.world)
     }
@@ -292,8 +297,8 @@ impl<'a> Inspector<'a> {
         plan(self.world, &change)
     }
 
-    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds.
-    /// It reads the whole log.
+    /// Returns the state of a node's WAL, with its last `limit` writes. With `all`, internal
+    /// records such as votes are listed too. It reads the whole WAL.
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](super::SessionControl::set_interrupt) ends it.
@@ -308,7 +313,7 @@ impl<'a> Inspector<'a> {
         };
         let limit = limit.min(MAX_ROWS);
 
-        // Read the records on the disk, then those that are staged but not written yet.
+        // Read all records on the disk, then the staged ones, which are still only in memory.
         let mut scan = LogScan { limit, shows_all: all, ..LogScan::default() };
         let mut follower = WalFollower::default();
         follower.read_each(
@@ -327,13 +332,16 @@ impl<'a> Inspector<'a> {
             scan.add(record);
         }
 
-        // For each record of the log, this has its length if it is obsolete.
+        // A record is obsolete if a replay no longer needs it. This list has one item per record:
+        // its length if it is obsolete, and otherwise `None`.
         let obsolete_lengths = scan.obsolete.finish();
         let mut tail = Vec::new();
         for (position, record) in &scan.tail {
-            tail.push((describe(world, record), obsolete_lengths[*position].is_some()));
+            let is_obsolete = obsolete_lengths[*position].is_some();
+            tail.push((describe(world, record), is_obsolete));
         }
 
+        // The sequence number of the last record on the disk.
         let written = scan.last_sequence - staged_count;
         Ok(LogReport {
             node: name.to_owned(),
@@ -350,7 +358,7 @@ impl<'a> Inspector<'a> {
             obsolete_bytes: obsolete_lengths.iter().flatten().copied().map(u64::from).sum(),
             tail,
             hidden: scan.hidden,
-            // The lost records share the screen with the tail.
+            // The records lost in the last crash are shown with the tail, so list half as many.
             loss: describe_loss(world, host, written, limit.div_ceil(2)),
             torn: host.torn,
         })
@@ -387,7 +395,8 @@ impl<'a> Inspector<'a> {
             let Ok(id) = hosts.find(name) else { continue };
             let has_write = match hosts.held_of(id, &key) {
                 Some((version, is_written)) if version == report.version => is_written,
-                // An update that was retried keeps its id under a newer version.
+                // A retried update is stored under a newer version than it reports. The entry's id
+                // is still the reported version.
                 _ => {
                     let entry = hosts.entry_at(id, &key).flatten();
                     entry.is_some_and(|entry| entry.id() == report.version)
@@ -447,7 +456,8 @@ impl<'a> Inspector<'a> {
     /// Returns the history of the recorded requests.
     pub fn history(&self) -> RecordedHistory {
         let mut history = self.observers.history.recorder.history();
-        // The counts cover the whole session.
+        // The simulator's anomaly counts cover the whole session, so they do not apply to a history
+        // that was restarted by `clear --data`.
         if !history.begins_late {
             history.observed = Some(self.observers.checkers.acks.anomalies.counts());
         }
@@ -471,7 +481,7 @@ impl<'a> Inspector<'a> {
         recorder.recording(self.world, title, self.event_hash())
     }
 
-    /// Returns the external observer.
+    /// Returns the [`Observer`] that was attached from outside, such as a test's checker.
     pub fn observer(&self) -> Option<&'a dyn Observer> {
         self.observers.outside.as_deref()
     }
@@ -519,6 +529,7 @@ impl LogScan {
     }
 }
 
+/// Builds the statistics of all nodes from `stored`, a scan of their keys.
 pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
     let members = world.topology.nodes();
     let has_zones = has_zones(&members);
@@ -546,13 +557,15 @@ fn critical_zone(world: &World) -> Option<Zone> {
     Some(zone.clone())
 }
 
-/// Says which running nodes do not have one copy of each of their keys, and why.
+/// Describes the running nodes that hold more or fewer keys than the ring assigns to them, with one
+/// note per reason: `node2 lacks 3 copies, because a fault is holding up writes`.
 pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String> {
     if world.topology.stage().is_some() {
         return vec!["copies are still moving, because a ring change is in progress".to_owned()];
     }
 
-    let expected_copies = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
+    let all_replicas = usize::MAX;
+    let expected_copies = copies_by_node(&stored.keys, world.topology.ring(), all_replicas);
     let mut differences_by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (id, name, _) in world.hosts.running() {
         let expected = expected_copies.get(&id).copied().unwrap_or(0);
@@ -608,6 +621,7 @@ fn responsive_agents(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
     world.hosts.agents().filter(|(id, _)| !world.faults.is_paused(*id))
 }
 
+/// Returns the node `name` with its agent, or an error if the node is unknown, down or paused.
 fn find_observer<'a>(world: &'a World, name: &str) -> Result<(NodeId, &'a Agent), Error> {
     let id = world.hosts.find_running(name)?;
     responsive_agents(world)
@@ -620,6 +634,7 @@ fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
     LeaderView { node: world.hosts.name(id), leader, term: agent.election().term() }
 }
 
+/// Computes the data that `change` would move, without changing anything.
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let is_up = |node| !world.hosts.is_down(node);
     let value_of = |node, key: &Key| {

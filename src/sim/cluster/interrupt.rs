@@ -1,4 +1,8 @@
 //! Stops a command between two events, on Ctrl-C or during a replay.
+//!
+//! A running command repeatedly *polls*: it asks whether it should stop. The polls of each command
+//! are numbered from 0. If Ctrl-C stopped a command at poll 17, a replay of the session stops it at
+//! poll 17 too, and so reaches the same state.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -19,7 +23,9 @@ pub enum ReplayPoint {
 /// The interrupt state of one command.
 #[derive(Debug, Default)]
 pub(super) struct InterruptState {
+    /// Where to stop a replayed command. With `None`, only Ctrl-C stops the command.
     pub planned: Option<ReplayPoint>,
+    /// The number of polls so far.
     polls: Cell<u64>,
     /// The first poll that returned true.
     stopped_at: Cell<Option<u64>>,
@@ -30,15 +36,18 @@ impl InterruptState {
         InterruptState { planned, ..InterruptState::default() }
     }
 
-    /// Returns the first poll that stopped the command, if any, and the total number of polls.
-    pub fn stopped(&self) -> (Option<u64>, u64) {
-        (self.stopped_at.get(), self.polls.get())
+    /// Returns the first poll that stopped the command, if any.
+    pub fn stop_poll(&self) -> Option<u64> {
+        self.stopped_at.get()
+    }
+
+    pub fn poll_count(&self) -> u64 {
+        self.polls.get()
     }
 
     /// Returns true if the command should stop: Ctrl-C was pressed, or its [`ReplayPoint`] is
     /// reached.
     pub fn poll(&self, world: &World) -> bool {
-        // The calls are counted, so that a replay can stop at the same one.
         let poll = self.polls.get();
         self.polls.set(poll + 1);
 

@@ -16,8 +16,8 @@ use crate::api::{Error, RestartReport};
 const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one
-    /// and a contact.
+    /// Creates a node with an empty log. A founding node gets the cluster's first topology. A node
+    /// that joins later gets an empty topology, and a member to `contact`.
     pub(crate) fn create_node(
         &mut self,
         member: &Member,
@@ -28,6 +28,7 @@ impl Cluster {
         if !member.zone.is_default() {
             self.world.dir.directory.enable_zones()?;
         }
+        // Move aside any directory that an earlier node of this name has left.
         self.world.dir.vacate(&member.name)?;
         self.world.insert_host(member, &mut self.observers);
 
@@ -44,8 +45,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the process of a node that is down or whose log has failed. It does not wait for the
-    /// node to settle.
+    /// Starts the process of a node that is down or whose log has failed. Returns before the other
+    /// nodes have noticed it.
     pub(crate) fn restart_process(&mut self, name: &str) -> Result<(NodeId, RestartReport), Error> {
         let id = self.world.hosts.find(name)?;
         if self.world.faults.is_paused(id) {
@@ -70,6 +71,7 @@ impl Cluster {
         let log = recovered.wal;
 
         self.observers.expect_gossip();
+        // The checkers need to know if the disk was damaged and the node has not noticed.
         let has_noticed_damage =
             log.set_aside.is_some() || log.lacks_end || missing_log_note.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);
@@ -105,10 +107,10 @@ impl Cluster {
         let missing_log_note = self.world.replace_log_if_missing(name)?;
 
         let mut config = self.world.node_config(id, name);
-        // The operator sees that there is no other node, and says so.
+        // Act as an operator who passes `--recover alone` to the only node.
         config.is_alone = self.world.hosts.len() == 1;
-        // An interrupted restart must change nothing, so ignore interrupts once a process has been
-        // killed.
+        // An interrupted restart must change nothing. If the caller had to kill the old process,
+        // it is too late for that, so Ctrl-C is ignored.
         if was_down {
             config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
         }

@@ -19,13 +19,13 @@ use super::world::observation::{Observation, Sink};
 use crate::api::CheckReport;
 use crate::api::workload::FaultLog;
 
-/// Passes each observation to all readers.
+/// Passes each observation to all consumers.
 #[derive(Debug, Default)]
 pub(super) struct Observers {
     pub checkers: Checkers,
     pub trace: Trace,
     pub metrics: Metrics,
-    /// Present in a session, whose commands wait for their effects.
+    /// Present in a session, whose commands wait for their [effects](super::effects).
     pub effects: Option<Effects>,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
@@ -41,12 +41,13 @@ pub(super) struct Observers {
 }
 
 impl Sink for Observers {
-    // Each caller names its observation. Inlined, the readers' `match`es fold to the few calls that
-    // it needs.
+    // Each caller passes a fixed variant of `Observation`. After inlining, the compiler reduces the
+    // consumers' `match`es to the few calls that this variant needs.
     #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
         // The trace, the checkers and the metrics see everything.
         self.trace.observe(world, observation);
+        // Only an outside observer remembers which versions a node has held in the past.
         let has_held = |node, key: &Key, version| {
             self.outside.as_ref().is_some_and(|observer| observer.has_held(node, key, version))
         };
@@ -102,13 +103,14 @@ impl Sink for Observers {
 }
 
 impl Observers {
-    /// Notes that the running command has brought nodes or links back.
+    /// Makes the running command wait for gossip, because it has brought nodes or links back.
     pub fn expect_gossip(&mut self) {
         if let Some(effects) = &mut self.effects {
             effects.needs_gossip = true;
         }
     }
 
+    /// Passes an observation to the outside observer, and keeps the violations that it finds.
     #[inline(never)]
     fn tell_outside(&mut self, world: &World, observation: Observation) {
         let Some(outside) = &mut self.outside else { return };

@@ -1,10 +1,11 @@
 //! Starts simulated clients, after writing the missing keys that they will read.
 //!
-//! The preload consists of ordinary puts, so nodes and checkers need not know about it. It ends
-//! before the run begins, and should take little virtual time. So its puts bypass the queues of
+//! This *preload* consists of ordinary puts, so nodes and checkers need not know about it. It ends
+//! before the clients start, and should take little virtual time. So its puts bypass the queues of
 //! busy nodes and are not dropped, and a key is skipped if too few of its replicas can be reached.
-//! Each batch still takes a round trip: coordinators learn the network's latency from their
-//! requests, and would mistake it for a queue after a faster preload.
+//!
+//! The puts do keep the network's latency, because coordinators learn the usual latency from their
+//! requests. After a faster preload, they would mistake the real latency for queueing.
 //!
 //! Tests: `tests/integration/cluster/client_keys.rs`.
 
@@ -30,6 +31,7 @@ impl Cluster {
         let keys = self.workload.prepare(&self.world, &self.observers, options)?;
         let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
 
+        // The world recognizes the preload's puts by their range of operation ids.
         let first = self.world.clients.next_operation;
         self.world.clients.preload = first..first;
         let mut preloaded = 0;
@@ -54,7 +56,8 @@ impl Cluster {
         let value = preloaded_value(self.world.now, options.value_size);
         let level = options.level.unwrap_or(self.world.config.levels.write);
 
-        // Observers see a put as it starts, so the range stays open meanwhile.
+        // Observers see a put as it starts, and must already find its id in the preload's range. So
+        // leave the range unbounded until all puts have started.
         self.world.clients.preload.end = u64::MAX;
         let mut puts = Vec::new();
         for key in keys {
@@ -95,7 +98,8 @@ fn choose_route(world: &World, key: &Key, min_level: Level) -> Option<RequestOpt
         .filter(|&node| reachable_replicas(world, node, replicas).count() >= needed)
         .max_by_key(|&node| world.faults.is_unimpaired(node))?;
 
-    // Wait for every healthy replica, or the first reads of the run could be stale.
+    // Choose the level that waits for every healthy replica. Otherwise the clients' first reads
+    // could be stale.
     let healthy_count = reachable_replicas(world, coordinator, replicas)
         .filter(|&node| world.faults.is_unimpaired(node))
         .count();

@@ -1,8 +1,13 @@
 //! The replies that have not been collected yet.
 //!
-//! Usually the caller that started a request takes its reply. But `goto` can stop a command in
-//! mid-request. The request then continues whenever virtual time passes, and its reply is queued
-//! for the session.
+//! Usually the caller that started a request takes its reply. But `goto`, which replays the session
+//! up to a chosen time, can stop a command in mid-request. Such a *stopped request* continues
+//! whenever virtual time passes, and its reply is queued for the session.
+//!
+//! ```text
+//! usual:                                  --insert--> ready --> take
+//! stopped:  leave_in_flight --> in_flight --insert--> ended --> take_ended
+//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,26 +27,27 @@ use crate::api::{
 pub(super) struct Replies {
     /// The replies that callers have yet to take. Boxed, because a map moves its entries.
     ready: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
-    /// The requests of stopped commands. A command leaves at most one window of them, and each has
-    /// a timeout.
+    /// The requests of stopped commands. There are few, because a command limits how many it has in
+    /// flight, and each has a timeout.
     in_flight: BTreeMap<OperationId, StoppedRequest>,
     /// Stopped requests that have ended since.
     ended: VecDeque<(StoppedRequest, Result<OpReport, Error>)>,
     /// The oldest request that the running command has left in flight.
-    first_left: Option<OperationId>,
+    first_stopped: Option<OperationId>,
 }
 
-/// The error that ends the command. Nobody sees it, since only a replay is stopped.
+/// The error that ends a stopped command. The user never sees it, because only replayed commands
+/// are stopped.
 pub(super) const STOPPED: Error = Error::Storage(StorageError::Interrupted);
 
 impl Replies {
     pub(super) fn begin_command(&mut self) {
-        self.first_left = None;
+        self.first_stopped = None;
     }
 
     /// Returns true if the running command was stopped in mid-request.
     pub(super) fn is_command_stopped(&self) -> bool {
-        self.first_left.is_some()
+        self.first_stopped.is_some()
     }
 
     pub(super) fn take(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
@@ -86,11 +92,12 @@ impl Replies {
             sender: None,
         };
         self.in_flight.insert(id, request);
-        self.first_left.get_or_insert(id);
+        self.first_stopped.get_or_insert(id);
     }
 
+    /// Records `sender` on the requests that the running command has left in flight.
     pub(super) fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
-        let Some(first) = self.first_left else { return };
+        let Some(first) = self.first_stopped else { return };
         for (_, request) in self.in_flight.range_mut(first..) {
             request.sender = Some(sender.clone());
         }
@@ -145,20 +152,23 @@ fn describe_request(
         Some(RequestSender::Commit(txn_name)) => Some(txn_name.clone()),
         _ => None,
     };
-    let is_running =
+    // A coordinator that is not working on the request counts as having died. A paused one does
+    // not, because the request may still be waiting for it.
+    let owes_answer =
         world.hosts.process(coordinator).is_some_and(|process| process.node.owes_answer(id));
     Some(InFlightReport {
         operation: request.operation,
         key: request.key.bytes().to_vec(),
         transaction,
         coordinator: world.hosts.name(coordinator),
-        is_orphan: !is_running && !world.faults.is_paused(coordinator),
+        is_orphan: !owes_answer && !world.faults.is_paused(coordinator),
         phase: trace.phases(id).pop().map(|last| last.phase.name()),
         intents,
     })
 }
 
-/// Lists the replicas of `key` that hold the intent of `write`, and those whose state is unknown.
+/// Lists the replicas of `key` that hold `write` as an intent (a transaction's pending write), and
+/// those whose state is unknown.
 fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {
     let mut report =
         IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };

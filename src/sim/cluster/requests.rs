@@ -1,5 +1,9 @@
 //! The client side of an operation: chooses a coordinator, registers the request and delivers the
 //! reply.
+//!
+//! `admit` begins an operation. It ends in `on_outcome`, `on_conclusion` or `on_client_timeout`,
+//! which all call `finish`. The reply then goes to the simulated client that sent the request, or
+//! waits until the *caller*, the code that uses the cluster, takes it with [`Clients::poll`].
 
 mod report;
 
@@ -121,7 +125,8 @@ impl Clients<'_> {
         let report = match &answer.outcome {
             Ok(Outcome::Stored { .. }) => write_report(self.world, node, answer, client.started),
             Ok(Outcome::Found { .. }) => {
-                // A conflict is reported only once, so it must go to a report that a person sees.
+                // A write conflict is reported only once, so it must not go to a simulated client,
+                // whose report no person sees.
                 let is_seen = !self.workload.waits_for(answer.operation);
                 Ok(read_report(
                     self.world,
@@ -141,8 +146,8 @@ impl Clients<'_> {
         self.finish(answer.operation, report)
     }
 
-    /// Passes the end of a transaction, or of a request that could not get past an intent, to its
-    /// client.
+    /// Like `on_outcome`, for a transaction, or for a request that failed because of an *intent*
+    /// (the uncommitted write of a transaction) on its key.
     pub(super) fn on_conclusion(
         &mut self,
         node: NodeId,
@@ -209,8 +214,8 @@ impl Clients<'_> {
     }
 }
 
-/// Returns the node named by `via`, or else the first replica in the preference list that serves. A
-/// replica that is known to hang comes last.
+/// Returns the node named by `via`, or else the first replica in the preference list that accepts
+/// requests. A replica that is [known to hang](World::is_known_to_hang) is the last resort.
 fn choose_coordinator(
     world: &World,
     key: &Key,
@@ -219,7 +224,7 @@ fn choose_coordinator(
     via: Option<&str>,
 ) -> Result<NodeId, Error> {
     if is_write {
-        world.hosts.check_room()?;
+        world.hosts.check_disk_space()?;
     }
     if let Some(name) = via {
         return world.hosts.find_coordinator(name);

@@ -1,4 +1,4 @@
-//! The commands that only campaigns and tests use.
+//! The commands that only tests and *campaigns* (runs with random faults) use.
 
 use super::change::ChangeLog;
 use super::observers::{Observer, Observers};
@@ -21,7 +21,8 @@ impl Rig<'_> {
         &mut self,
         observer: Option<Box<dyn Observer>>,
     ) -> Option<Box<dyn Observer>> {
-        // An observed run is slow anyway, so it can afford the stricter check.
+        // An observed run is slow anyway, so it can afford to track the last write of each key,
+        // which makes the comparison of replicas stricter.
         self.observers.checkers.last_puts.keep_by_key(observer.is_some());
         std::mem::replace(&mut self.observers.outside, observer)
     }
@@ -29,10 +30,12 @@ impl Rig<'_> {
     /// Cuts a node's power and corrupts its disk.
     ///
     /// The next start rejects the disk (E101 to E107). With `recover_prefix` it keeps the intact
-    /// prefix and restores the rest from other replicas. A flipped bit in the last record passes
-    /// for a torn write, but never destroys an accepted topology that way. A backup is restored
-    /// without a reboot, so only other nodes can notice it. If there is no backup, the disk is
-    /// wiped.
+    /// prefix and restores the rest from other replicas. Some corruption goes undetected:
+    ///
+    /// - A flipped bit in the last record passes for a torn write. An accepted topology is never
+    ///   destroyed that way.
+    /// - A backup is restored without a reboot, so only other nodes can notice it. If there is no
+    ///   backup, the disk is wiped instead.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -60,13 +63,13 @@ impl Rig<'_> {
         self.world.skew_all(us, self.observers);
     }
 
-    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
+    /// Sets a [`Trap`]. It replaces one that waits for the same type of message at the same node.
     pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         self.world.set_trap(trap)
     }
 
-    /// Ends the faults that `Cluster::heal` leaves on: traps, rare branches, overload and corrupt
-    /// gossip.
+    /// Ends the faults that `Cluster::heal` leaves on: traps, overload, corrupt gossip, and
+    /// [rare branches](super::TestOptions::rare_branches).
     pub fn end_campaign_faults(&mut self) {
         self.world.end_campaign_faults(self.observers);
     }

@@ -1,5 +1,9 @@
 //! Session support: interrupting commands, collecting background results, checking the state and
 //! changing settings.
+//!
+//! A running command repeatedly *polls* whether it should stop. The polls are counted, so that a
+//! replay can stop the command at the poll at which Ctrl-C first did. `goto` instead stops a
+//! replayed command at a point in time, which may leave its requests in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -24,7 +28,7 @@ use crate::api::{
     SettingChange, StoppedRequest,
 };
 
-/// What the prompt needs beyond the library API. It cannot run events.
+/// The controls that the prompt needs beyond the library API. None of them runs events.
 #[derive(Debug)]
 pub struct SessionControl<'a> {
     pub(super) world: &'a mut World,
@@ -52,10 +56,14 @@ impl SessionControl<'_> {
         }
     }
 
-    /// Returns the poll at which the last command was interrupted, if it was, and its number of
-    /// polls.
-    pub fn stopped(&self) -> (Option<u64>, u64) {
-        self.interrupt.stopped()
+    /// Returns the poll at which the last command was interrupted, if it was.
+    pub fn stop_poll(&self) -> Option<u64> {
+        self.interrupt.stop_poll()
+    }
+
+    /// Returns how often the last command has polled.
+    pub fn poll_count(&self) -> u64 {
+        self.interrupt.poll_count()
     }
 
     /// Records which command sent the requests that `goto` has just left in flight.
@@ -63,8 +71,8 @@ impl SessionControl<'_> {
         self.replies.set_sender_of_left_requests(sender);
     }
 
-    /// Takes the oldest request that `goto` left in flight and that has finished since, with its
-    /// reply.
+    /// Takes a request that `goto` left in flight and that has finished since, with its reply.
+    /// Requests come in the order in which they finished.
     pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
         self.replies.take_ended()
     }
@@ -82,7 +90,7 @@ impl SessionControl<'_> {
         }
     }
 
-    /// Takes the last change that finished in the background, with its result.
+    /// Takes the last ring change that finished in the background, with its result.
     pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
         self.changes.take_unclaimed()
     }
@@ -118,7 +126,7 @@ impl SessionControl<'_> {
         self.world.sync_host()
     }
 
-    /// Changes a setting. Those of the queues have no effect without a capacity.
+    /// Changes a setting. `queue` and `shed` have no effect unless the nodes have a capacity.
     ///
     /// A change applies at once to every node that is up, even if paused, and to nodes that start
     /// later. Requests in flight keep their timeout and hedge delay, and queued requests stay
@@ -142,6 +150,7 @@ impl SessionControl<'_> {
             }
             Setting::Sync(policy) => change.notes = set_sync(self.world, policy)?,
             Setting::Capacity(None) => {
+                // `queue` and `shed` are part of the capacity, and are dropped with it.
                 if let Some(old) = config.capacity.take()
                     && old != Capacity::new(old.rate)
                 {
@@ -176,12 +185,13 @@ impl SessionControl<'_> {
 /// Syncs the log of each node that is up, and changes the policy. Returns a note on the logs that
 /// could not be synced.
 fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
-    // Under `never`, nothing would bring the earlier writes to the real disk any more.
+    // Fsync the real files first: if the new policy is `never`, nothing will do so later.
     world.sync_host()?;
     world.config.sync = policy;
 
     let mut unsynced_names = Vec::new();
-    for id in world.hosts.ids_where(|_, _| true) {
+    let nodes: Vec<_> = world.hosts.ids().copied().collect();
+    for id in nodes {
         let name = world.hosts.name(id);
         let boot = world.dir.boot_id(&name);
         let is_synced = match world.hosts.process_mut(id) {
@@ -199,7 +209,8 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
     Ok(vec![format!("the log could not be synced on {names} (down or failed); a restart syncs it")])
 }
 
-/// Runs a [`StateCheck`], and lets the outside observer add to its report.
+/// Runs a [`StateCheck`]. If a test watches the cluster, its observer (`outside`) adds to the
+/// report. `should_continue` gets the percent done, and can stop the check.
 pub(super) fn check_state(
     world: &World,
     changes: &ChangeLog,
@@ -223,5 +234,6 @@ pub(super) fn check_state(
     Some(report)
 }
 
-/// Smaller logs are checked within some hundredths of a second.
+/// The total log size above which a check shows progress. Smaller logs are checked within some
+/// hundredths of a second.
 const LONG_CHECK_BYTES: u64 = 4 << 20;

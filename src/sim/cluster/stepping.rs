@@ -1,5 +1,9 @@
 //! The loops around [`Cluster::step`]: each runs events until a time, a reply or a command's
 //! [effects](super::effects).
+//!
+//! Most loops can end early, by an *interrupt*: Ctrl-C, or the [`ReplayPoint`] that
+//! `interrupt.planned` sets for a replayed command. A replay point is a virtual time, or a number
+//! of calls to `is_interrupted`.
 
 use std::task::Poll;
 
@@ -11,10 +15,11 @@ use super::world::observation::{Observation, Sink};
 use super::{Cluster, ReplayPoint};
 use crate::api::{Error, EventReport, HealScope, OpReport};
 
-/// The longest wait. Gossip and an election together need less, unless faults disturb them.
+/// The longest wait for a command's effects, or for a shutdown. Gossip and an election together
+/// need less, unless faults disturb them.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The polling interval for unfinished work. Each poll visits all nodes.
+/// The time between two searches for unfinished work in a shutdown. Each visits all nodes.
 const POLL_EVERY: Duration = Duration::MILLISECOND;
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not
@@ -67,9 +72,10 @@ impl Cluster {
         self.log_clock();
     }
 
-    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by
-    /// `advance(Duration::ZERO)` give the same event hash as one [`advance`](Cluster::advance). A
-    /// time in the past changes nothing.
+    /// Advances virtual time to `until`, ignoring interrupts. A time in the past changes nothing.
+    ///
+    /// This splits an [`advance`](Cluster::advance) into parts: any number of calls, followed by
+    /// `advance(Duration::ZERO)`, give the same event hash as a single `advance`.
     #[doc(hidden)]
     pub fn advance_part(&mut self, until: Time) {
         while self.world.queue.has_event_by(until) {
@@ -79,8 +85,8 @@ impl Cluster {
         self.world.now = self.world.now.max(until);
     }
 
-    /// Runs the next event, unless the command must stop earlier, in which case the clock moves to
-    /// the stop time. Returns true if an event ran.
+    /// Runs the next event, and returns true if there was one. If a replayed command must stop at a
+    /// time before that event, only moves the clock to that time, and returns false.
     pub(super) fn step_until_stop(&mut self) -> bool {
         if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
             && !self.world.queue.has_event_by(at)
@@ -96,8 +102,8 @@ impl Cluster {
         self.world.queue.has_event_by(deadline) && self.step_until_stop()
     }
 
-    /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is
-    /// reached.
+    /// Returns true if the running command should stop: Ctrl-C was pressed, or its [`ReplayPoint`]
+    /// is reached.
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupt.poll(&self.world)
     }
@@ -106,6 +112,7 @@ impl Cluster {
     /// interrupt, this does not cut short the work before that wait, such as WAL replay.
     #[doc(hidden)]
     pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
+        // The command stops at its first call to `is_interrupted`.
         let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
         let result = command(self);
         self.interrupt.planned = planned;
@@ -175,7 +182,8 @@ impl Cluster {
             *self.observers.effects.get_or_insert_with(Effects::for_opening);
         let deadline = self.world.now + MAX_WAIT;
 
-        // Like the wait for the client's answer, this short one ignores Ctrl-C.
+        // Wait for the replicas that still owe a reply. Like the wait for the client's answer, this
+        // short one ignores Ctrl-C.
         while self.awaits_replica() {
             if !self.step_before(deadline) {
                 break;
@@ -188,7 +196,8 @@ impl Cluster {
             }
         }
 
-        // A search takes O(nodes²), so it is not repeated after each event.
+        // Wait until no `observer` believes a reachable `node` dead. Finding such a pair takes
+        // O(nodes²), so wait for one pair at a time instead of searching after each event.
         while needs_gossip && let Some((observer, node)) = find_misjudged(&self.world) {
             while is_misjudged(&self.world, observer, node) {
                 if self.is_interrupted() || !self.step_before(deadline) {
@@ -225,12 +234,12 @@ impl Cluster {
         // synced.
         self.heal(HealScope::Disk);
         for store in healthy_nodes.iter().filter_map(|id| self.world.hosts.store(*id)) {
-            // A failed compaction leaves the log as it was, or stops it.
+            // A failed compaction leaves the WAL as it was, or stops it, which the next loop sees.
             let _ = store.finish_compactions(|| self.is_interrupted());
         }
 
         for id in healthy_nodes {
-            // A log on a full disk has synced what it acknowledged.
+            // A full disk is no error here, because its WAL has synced all acknowledged writes.
             if self.world.hosts.has_real_disk_failure(id)
                 && let Some(error) = self.world.hosts.wal_error(id)
                 && error.code() != ErrorCode::DiskFull

@@ -1,7 +1,8 @@
-//! Read access to the simulated world for code outside this crate.
+//! Read access to the simulated world for code outside this crate, such as the checkers of the
+//! fault campaigns. Codes such as MEM-2 name the invariants of `kvsim guide testing`.
 //!
-//! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. An
-//! observer must not call them, although its tests do so to plant faults.
+//! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. A
+//! checker must not call those methods. Only the tests of a checker do, to plant faults.
 
 use std::sync::Arc;
 
@@ -106,7 +107,7 @@ impl<'a> WorldView<'a> {
         (faults.lowest_skew, faults.highest_skew)
     }
 
-    /// Returns the time after which clock skew no longer affects version order.
+    /// Returns the time after which clock skew no longer affects the order of versions.
     pub fn versions_right_since(&self) -> Time {
         self.checkers.versions_right_since(self.world)
     }
@@ -148,7 +149,7 @@ impl<'a> WorldView<'a> {
         self.world.ring_members().iter().map(|member| &*member.name).collect()
     }
 
-    /// Returns how long all views may take to learn that a node has died or returned.
+    /// Returns how long gossip may take to tell every node that a node has died or returned.
     pub fn belief_bound(&self) -> Duration {
         truth::belief_bound(self.world)
     }
@@ -211,13 +212,14 @@ impl<'a> WorldView<'a> {
 
 /// Disks.
 impl<'a> WorldView<'a> {
-    /// Returns the data, the promises and the incarnation that a node would find if its power
-    /// failed now. It is slow.
+    /// Returns the data, the election state and the gossip incarnation that a node would recover if
+    /// its power failed now, or `None` if it could not start. This method is slow.
     pub fn after_power_loss(&self, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
         disks::after_power_loss(self.world, node)
     }
 
-    /// Returns true if a node's WAL is fsynced up to `end`, a file and an offset.
+    /// Returns true if a node's WAL is fsynced up to `end`, a file and an offset. Returns false if
+    /// `end` is `None`.
     pub fn is_synced(&self, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
         disks::is_synced(self.world, node, end)
     }
@@ -230,7 +232,7 @@ impl<'a> WorldView<'a> {
 
 /// Faults.
 impl<'a> WorldView<'a> {
-    /// Returns the end of the last commit or read that began while the disk of a host was slow.
+    /// Returns the end of the last WAL commit or read that began while the disk of a host was slow.
     pub fn slow_until(&self, node: NodeId) -> Option<Time> {
         self.hosts.get(node).map(|host| host.slow_until)
     }
@@ -245,7 +247,8 @@ impl<'a> WorldView<'a> {
         self.world.was_overloaded(node, since)
     }
 
-    /// Returns true if a sprung trap has yet to kill or restart its node.
+    /// Returns true if a trap, a fault that strikes at a chosen event, has been triggered and has
+    /// yet to kill or restart its node.
     pub fn is_trap_pending(&self) -> bool {
         self.world
             .queue
@@ -253,8 +256,8 @@ impl<'a> WorldView<'a> {
             .any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
-    /// Returns the time since which the network has been reliable and no slow commit has run;
-    /// `None` during a fault.
+    /// Returns the time since which the network has been reliable and no slow disk has delayed a
+    /// commit; `None` during a network fault.
     pub fn network_sound_since(&self) -> Option<Time> {
         self.world.network_sound_since()
     }
@@ -267,7 +270,8 @@ impl<'a> WorldView<'a> {
         &self.checkers.violations
     }
 
-    /// Returns the number of directory changes undone by power losses.
+    /// Returns the number of changes to directories, such as a new file name, that power losses
+    /// have undone.
     pub fn lost_names(&self) -> u64 {
         self.world.dir.lost_names()
     }

@@ -1,18 +1,27 @@
 //! Simulated clients that read and write in the background while other commands run.
 //!
 //! [`Workload`] generates the requests and retries, and this module schedules them in virtual time.
+//! A *run* is one `clients` command. A request takes one or more *attempts*, and a *turn* is the
+//! scheduled event that sends one:
+//!
+//! 1. `start` schedules the first turns.
+//! 2. At a turn, `next_attempt` prepares the attempt. The cluster starts it, and calls
+//!    `on_started`.
+//! 3. `on_answer` schedules the next turn: a retry, or in a closed loop the client's next request.
+//!    In an open loop, each new request schedules the next one instead, in `next_attempt`.
+//! 4. `end_if_idle` makes the report, once no turn is scheduled and no attempt waits.
+//!
 //! Each attempt goes to a random serving node and costs a network round trip. An attempt ends at
-//! the cluster's timeout, but its requests stay queued. The clients have their own random stream,
-//! so they do not disturb the network's.
+//! the cluster's timeout, but its requests stay in the nodes' queues. The clients have their own
+//! random stream, so they do not disturb the network's.
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to
-//! the [ack history](super::check::ack_history). That cannot happen with quorum reads and writes,
-//! but it can at level ONE.
+//! the [ack history](super::check::ack_history). That can happen at level ONE. With quorum reads
+//! and writes, it takes a lost write.
 //!
 //! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its
-//! coordinator replies. Missing a write that power losses erased from all replicas does not count
-//! as stale. The total rate is capped at 100,000 requests per virtual second, so that a thousand
-//! clients run in roughly real time.
+//! coordinator replies. The total rate is capped at 100,000 requests per virtual second, so that a
+//! thousand clients run in roughly real time.
 
 mod key_set;
 mod memory;
@@ -87,8 +96,9 @@ impl WorkloadState {
             return Err(Error::NoNodes);
         }
         Workload::check(options, world.config.max_value)?;
-        if let Some(others) = &self.running {
-            return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
+        if let Some(running) = &self.running {
+            let clients = running.scheduled_turns + running.waiting.len();
+            return Err(Error::ClientsRunning { clients });
         }
         KeySet::choose(world, &observers.checkers.acks, &options)
     }
@@ -113,14 +123,15 @@ impl WorkloadState {
             preloaded,
             cache: CacheReads::default(),
             waiting: BTreeMap::new(),
-            turns: 0,
-            stale: 0,
+            scheduled_turns: 0,
+            stale_reads: 0,
             write_backs: 0,
-            timer: None,
+            interval_timer: None,
             work_at_start: WorkDone::capture(world),
             work_at_interval: WorkDone::capture(world),
             busiest: None,
         });
+        // A report with intervals also shows when faults were active.
         if options.every.is_some() {
             let faults = observers.faults.insert(FaultLog::new(world.now));
             faults.update(world.now, world.disturbances());
@@ -130,7 +141,7 @@ impl WorkloadState {
         match options.load {
             Load::Clients(count) => {
                 for _ in 0..count {
-                    clients.schedule(world, world.now, None);
+                    clients.schedule_turn(world, world.now, None);
                 }
             }
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
@@ -144,7 +155,8 @@ impl WorkloadState {
         let Some(clients) = &mut self.running else { return };
         clients.workload.stop_at(world.now.since(clients.workload.started));
         clients.schedule_interval_end(world);
-        // A backoff may last a minute. Its request makes its last attempt now.
+        // Move all turns to now. A retry then makes its last attempt at once, instead of after a
+        // backoff that may last a minute.
         world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
     }
 
@@ -163,21 +175,22 @@ impl WorkloadState {
     /// Ends an interval of the clients' report.
     pub(super) fn on_interval(&mut self, world: &mut World) {
         if let Some(clients) = &mut self.running {
-            clients.timer = None;
+            clients.interval_timer = None;
             clients.end_interval(world);
             clients.schedule_interval_end(world);
         }
     }
 
-    /// Prepares the next attempt of `request`, or of a new request if there is none. Returns `None`
-    /// if the run is over.
+    /// Handles a turn: prepares a retry of `request`, or with `None` a new request. Returns the
+    /// attempt, to pass to `on_started`, and the request to send to the cluster. Returns `None` if
+    /// a new request is due but the run is over.
     pub(super) fn next_attempt(
         &mut self,
         world: &mut World,
         request: Option<Box<WorkloadRequest>>,
     ) -> Option<(Attempt, Result<KeyRequest, Error>)> {
         let clients = self.running.as_mut()?;
-        clients.turns -= 1;
+        clients.scheduled_turns -= 1;
         let elapsed = world.now.since(clients.workload.started);
         let request = match request {
             Some(request) => *request,
@@ -235,8 +248,9 @@ impl WorkloadState {
                 clients.waiting.insert(id, attempt);
             }
             Err(error) => {
+                // A refusal is an immediate answer. The pause takes the place of the round trip.
                 let attempt = Attempt { travel: PAUSE_AFTER_REFUSAL, ..attempt };
-                clients.on_answer(world, observers, attempt, Err(&error), world.now);
+                clients.end_attempt(world, observers, attempt, Err(&error), world.now);
             }
         }
     }
@@ -255,7 +269,7 @@ impl WorkloadState {
 
         if let Ok(OpReport::Read(report)) = answer {
             if report.missed.is_some() {
-                clients.stale += 1;
+                clients.stale_reads += 1;
             }
             match report.source {
                 Some(ValueSource::Cache) => clients.cache.hits += 1,
@@ -265,7 +279,7 @@ impl WorkloadState {
         }
 
         let began = world.now - took;
-        clients.on_answer(world, observers, attempt, answer.as_ref(), began);
+        clients.end_attempt(world, observers, attempt, answer.as_ref(), began);
         observers.history.on_answer(id, answer, world.now);
         self.end_if_idle(world, observers);
         true
@@ -273,18 +287,19 @@ impl WorkloadState {
 
     /// Delivers the report of the clients, if they have nothing left to do.
     pub(super) fn end_if_idle(&mut self, world: &mut World, observers: &mut Observers) {
-        let is_idle =
-            |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
+        let is_idle = |clients: &mut SimulatedClients| {
+            clients.scheduled_turns == 0 && clients.waiting.is_empty()
+        };
         let Some(mut clients) = self.running.take_if(is_idle) else { return };
         observers.observe(world, Observation::Clients { until: None });
         // A run that was stopped, or has loaded all keys, ends within an interval.
         if clients.workload.interval_end().is_some() {
             clients.end_interval(world);
-            world.queue.reset(&mut clients.timer, Time::NEVER, SimEvent::ClientInterval);
+            world.queue.reset(&mut clients.interval_timer, Time::NEVER, SimEvent::ClientInterval);
         }
 
         let mut report = clients.workload.report(world.now.since(clients.workload.started));
-        report.stale = Some(clients.stale);
+        report.stale = Some(clients.stale_reads);
         report.write_backs =
             if world.config.capacity.is_some() { Some(clients.write_backs) } else { None };
         if !clients.other_keys.is_empty() {
@@ -307,17 +322,18 @@ struct SimulatedClients {
     workload: Workload,
     /// The keys that the clients read besides their own.
     other_keys: Vec<Vec<u8>>,
+    /// The number of keys that were written before the run, so that reads find values.
     preloaded: u64,
     cache: CacheReads,
     rng: Rng,
+    /// The attempts that have no answer yet.
     waiting: BTreeMap<OperationId, Attempt>,
-    /// The number of turns that are scheduled. The run ends when there is none, and no attempt
-    /// waits.
-    turns: usize,
-    stale: u64,
+    scheduled_turns: usize,
+    stale_reads: u64,
+    /// The number of puts that read repair has sent.
     write_backs: u64,
-    /// The end of the present interval of the report.
-    timer: Option<EventId>,
+    /// The report divides the run into intervals. This event ends the present one.
+    interval_timer: Option<EventId>,
     /// The work of the nodes at the start of the run, and at the start of that interval.
     work_at_start: WorkDone,
     work_at_interval: WorkDone,
@@ -333,7 +349,7 @@ pub(super) struct Attempt {
     travel: Duration,
 }
 
-/// The time for which each node had worked at some moment.
+/// The total time for which each node had been busy, as of the moment `at`.
 #[derive(Debug)]
 struct WorkDone {
     at: Time,
@@ -347,7 +363,7 @@ impl WorkDone {
         WorkDone { at: world.now, busy }
     }
 
-    /// Returns the node that has worked the most since then; among equals, the one with the longest
+    /// Returns the node that has worked the most since `at`; among equals, the one with the longest
     /// queue. Returns `None` if the nodes have no capacity limit.
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
@@ -369,22 +385,23 @@ impl WorkDone {
 }
 
 impl SimulatedClients {
-    /// Returns the key with this number, unless it is one of the clients' own.
+    /// Returns the key with this number, unless it is one of the clients' own. The own keys have
+    /// the lowest numbers, and `other_keys` follow.
     fn other_key(&self, number: u64) -> Option<&Vec<u8>> {
         let index = number.checked_sub(self.workload.options.keys)?;
         self.other_keys.get(index as usize)
     }
 
-    /// Schedules the next attempt of `request`, or without one a new request.
-    fn schedule(&mut self, world: &mut World, at: Time, request: Option<WorkloadRequest>) {
-        self.turns += 1;
+    /// Schedules a turn that retries `request`. With `None`, the turn begins a new request.
+    fn schedule_turn(&mut self, world: &mut World, at: Time, request: Option<WorkloadRequest>) {
+        self.scheduled_turns += 1;
         world.queue.schedule(at, SimEvent::ClientTurn(request.map(Box::new)));
     }
 
     /// Schedules the next request of an open loop.
     fn schedule_arrival(&mut self, world: &mut World, rate: usize) {
         let at = self.workload.started + self.workload.next_arrival(rate, &mut self.rng);
-        self.schedule(world, at, None);
+        self.schedule_turn(world, at, None);
     }
 
     fn schedule_interval_end(&mut self, world: &mut World) {
@@ -392,7 +409,7 @@ impl SimulatedClients {
             Some(end) => self.workload.started + end,
             None => Time::NEVER,
         };
-        world.queue.reset(&mut self.timer, end, SimEvent::ClientInterval);
+        world.queue.reset(&mut self.interval_timer, end, SimEvent::ClientInterval);
     }
 
     fn end_interval(&mut self, world: &World) {
@@ -403,9 +420,10 @@ impl SimulatedClients {
     }
 
     /// Takes the answer to an attempt that `began` at the coordinator, and schedules what follows.
-    /// The client has the answer after `travel`: the way back of this attempt and the way there of
-    /// the next take one round trip.
-    fn on_answer(
+    ///
+    /// An attempt reaches its coordinator at once, so its whole round trip, `travel`, is added
+    /// here, before the client's next turn.
+    fn end_attempt(
         &mut self,
         world: &mut World,
         observers: &mut Observers,
@@ -417,19 +435,22 @@ impl SimulatedClients {
         let answered_at = world.now + travel.max(Duration::from_micros(1));
         let elapsed = (world.now + travel).since(self.workload.started);
         let status = request.status_after(answer);
-        let next = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
-        if next.is_none()
+        let retry = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
+        if retry.is_none()
             && let Some(recorder) = &mut observers.recorder
         {
             recorder.count_request(world, status);
         }
 
         // Only a closed loop sends a new request after an answer. Any load may retry.
-        match (next, self.workload.options.load) {
-            (Some((request, wait)), _) => self.schedule(world, answered_at + wait, Some(request)),
+        match (retry, self.workload.options.load) {
+            (Some((request, wait)), _) => {
+                self.schedule_turn(world, answered_at + wait, Some(request))
+            }
             (None, Load::Clients(clients)) => {
+                // Each client may use only its share of the maximum rate.
                 let paced_at = began + PACE * clients as u64;
-                self.schedule(world, answered_at.max(paced_at), None);
+                self.schedule_turn(world, answered_at.max(paced_at), None);
             }
             (None, Load::Rate(_)) => {}
         }

@@ -54,11 +54,10 @@ pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 /// The state of a cluster at one moment.
 ///
 /// # Invariants
-/// - `now` never decreases. Only a played event, an advance and the opening of a directory move it.
-/// - Events are played in the order of their times, and in the order of scheduling if the times are
-///   equal.
-/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it goes back when
-///   later leaders may have earlier terms, as when the only node has lost its log.
+/// - `now` never decreases. It moves only when an event runs, on an advance, and when a data
+///   directory is opened.
+/// - Events run in the order of their times, and in the order of scheduling if the times are equal.
+/// - `newest`, `terms_led` and `last_message` never decrease.
 /// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is
 ///   dropped.
 /// - All randomness comes from the seed, one stream for each purpose, so a draw for one purpose
@@ -76,7 +75,8 @@ pub(crate) struct World {
     pub(crate) faults: Faults,
     /// The newest version that a node has issued or found.
     pub(crate) newest: Version,
-    /// The newest term in which a leader was ready to propose.
+    /// The newest term in which a leader was ready to propose. It is lowered if the next leader may
+    /// have an earlier term, for example after the only voter has lost its log.
     pub(crate) ready_term: u64,
     /// The number of terms in which a leader was elected.
     pub(crate) terms_led: u64,
@@ -84,19 +84,21 @@ pub(crate) struct World {
     pub(crate) ever_elected: BTreeSet<NodeId>,
     pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
+    /// Derives a random number generator for each purpose from the seed.
     pub(crate) streams: RngStreams,
     /// The number of the last message that a node has sent.
     pub(crate) last_message: u64,
-    /// Counts the requests that have reached a queue, by outcome. Its `queued` stays 0.
+    /// Counts the requests that have reached a node's request queue, by outcome. Its field `queued`
+    /// is not used here, and stays 0.
     queue_counts: QueueCounts,
     /// Draws the service times of requests.
     service_rng: Rng,
-    /// Draws the duration of commits.
+    /// Draws the duration of WAL commits.
     disk_rng: Rng,
-    /// The time of the newest clock record in the logs.
+    /// The time of the newest clock record in the logs. A reopened cluster resumes after it.
     pub(crate) clock_logged: Time,
-    /// The newest time and term in the logs, if the cluster was opened from them. They tell its
-    /// sessions apart.
+    /// The newest time and term in the logs, if the cluster was reopened from a data directory.
+    /// They go into the nodes' random seeds, so that each session draws different numbers.
     pub(crate) reopened_after: Option<(Time, u64)>,
     /// The flag that Ctrl-C sets.
     pub(crate) interrupt: Arc<AtomicBool>,
@@ -137,8 +139,8 @@ impl World {
         }
     }
 
-    /// Fails after an interrupt. It is for work that changes nothing, because a replay would not
-    /// stop at the same point.
+    /// Fails if the user has pressed Ctrl-C. Call it only from work that changes nothing, because a
+    /// replay of the session would not stop at the same point.
     pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
         if self.interrupt.load(Ordering::Relaxed) {
             Err(StorageError::Interrupted.into())
@@ -152,8 +154,8 @@ impl World {
         !self.hosts.is_down(id) && !self.faults.is_paused(id)
     }
 
-    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or
-    /// restore.
+    /// Returns true if a node is up, has the newest topology, holds no data outside its ranges, and
+    /// is not recovering from data loss.
     pub(crate) fn is_settled(&self, id: NodeId) -> bool {
         let Some(process) = self.hosts.process(id) else { return false };
         let replica = process.replica();

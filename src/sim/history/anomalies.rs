@@ -1,9 +1,21 @@
 //! Finds user-visible anomalies: stale reads, lost writes and vanished values.
 //!
-//! Only provable cases count. A value is *replaced* once a write that began after it was stored is
-//! acknowledged. If several writes could have stored the value that a read returned, the latest is
-//! assumed. An anomaly therefore rules out linearizability, but the absence of anomalies does not
-//! prove it. A simulated cluster then adds the cases that its clients could not prove.
+//! Each key is judged alone, from its [accesses](super::register): the operations that have or may
+//! have taken effect, timed in *ticks*. Take two acknowledged writes and a read:
+//!
+//! ```text
+//! |-- put A --|   |-- put B --|   |-- get returns A --|
+//! ```
+//!
+//! B began after A was stored, so A is *replaced* once B is acknowledged. The get began later, so
+//! it is a **stale read**. If it is the key's last read, B is also a **lost write**. If in addition
+//! an earlier read returned B, then B is a **vanished value**, even if it was never acknowledged.
+//!
+//! Only provable cases count: if several writes could have stored the value that a read returned,
+//! the latest is assumed. An anomaly therefore rules out linearizability, but the absence of
+//! anomalies does not prove it. Keys that only grow by increments have their own rules, in
+//! [`counter`]. A simulated cluster then [adds](Anomalies::include) the cases that its clients
+//! could not prove.
 
 mod counter;
 
@@ -32,11 +44,11 @@ pub struct Anomalies {
     /// Keys that cannot be checked for loss, because they were never read or their last read got no
     /// response.
     pub unread_keys: u64,
-    /// Acknowledged writes whose loss would go undetected: their key's last read neither returned
-    /// nor missed them.
+    /// Acknowledged writes that their key's last read shows to be neither kept nor lost, for
+    /// example because a later write replaced them.
     pub unchecked_writes: u64,
-    /// Checked, acknowledged writes that are their key's only write, so no later write can hide a
-    /// loss.
+    /// Acknowledged writes that are their key's only write, and are shown to be kept or lost. No
+    /// later write can hide the loss of such a write.
     pub sole_writes: u64,
     /// The number of `sole_writes` that were lost.
     pub lost_sole_writes: u64,
@@ -44,8 +56,8 @@ pub struct Anomalies {
 
 /// Operations that are known to make a key not linearizable.
 pub(super) enum Evidence {
-    /// A stale read with the write that it missed, or a read of a value that was never written. May
-    /// be empty.
+    /// The accesses from which to search for a proof: a stale read with the write that it missed,
+    /// or a read of a value that was never written. Empty if only a vanished value was found.
     WrongRead(Vec<Access>),
     /// Two counter accesses that form a complete proof.
     Counter([Access; 2]),
@@ -53,7 +65,7 @@ pub(super) enum Evidence {
 
 impl Anomalies {
     /// Includes the anomalies that a simulator has `observed`. It sees more than the clients, such
-    /// as a lost write whose key was written again. It cannot overrule what they have proved.
+    /// as a lost write whose key was written again. Anomalies that the history proves are kept.
     pub(super) fn include(&mut self, observed: &AnomalyCounts) {
         let unproved_losses = observed.lost_writes.saturating_sub(self.lost_writes);
         self.lost_writes += unproved_losses;
@@ -71,8 +83,8 @@ impl Anomalies {
         operations: &[&RecordedOp],
         accesses: &[Access],
     ) -> Option<Evidence> {
-        // Do not fall back to an earlier read if the last one failed: it may merely have been
-        // stale.
+        // The last read decides which writes are lost. If it failed, it has no access, and the key
+        // counts as unread. An earlier read is no substitute, as it may merely have been stale.
         let reads =
             operations.iter().enumerate().filter(|(_, op)| matches!(op.action, Action::Read(_)));
         let last_index = reads.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
@@ -88,13 +100,13 @@ impl Anomalies {
             None if accesses.iter().any(Access::has_unknown_sum) => KeyFindings::default(),
             None => register_findings(accesses, last_read),
         };
-        for (read, newer) in &findings.stale {
+        for (read, missed_write) in &findings.stale {
             self.stale_reads += 1;
-            let staleness = operations[*read].start.since(operations[*newer].end);
+            let staleness = operations[*read].start.since(operations[*missed_write].end);
             self.max_staleness = self.max_staleness.max(Some(staleness));
         }
 
-        // Initial values are accesses too, but no client has written them.
+        // Count only the clients' writes. The initial value of a key is a writing access too.
         let is_write = |index: &usize| operations[*index].action.is_write();
         findings.lost.retain(is_write);
         let lost = findings.lost.len() as u64;
@@ -122,7 +134,9 @@ struct KeyFindings {
     lost: Vec<usize>,
     /// The acknowledged writes that the last read shows.
     kept: Vec<usize>,
+    /// The number of vanished values.
     vanished: u64,
+    /// The operations from which to prove that the key is not linearizable.
     evidence: Option<Evidence>,
 }
 
@@ -130,7 +144,7 @@ struct KeyFindings {
 fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFindings {
     let done_writes = DoneWrites::new(accesses);
     let writes = WritesByValue::new(accesses);
-    let reads = reads_with_origins(accesses, &writes);
+    let reads = reads_with_storage_ticks(accesses, &writes);
 
     // A read is wrong if no write could have stored its value, or if the value was replaced.
     let mut findings = KeyFindings::default();
@@ -140,15 +154,16 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
             wrong_reads.push(vec![*access]);
             continue;
         };
-        if let Some(newer) = done_writes.first_after(stored_by)
-            && newer.end < access.start
+        if let Some(replacement) = done_writes.first_after(stored_by)
+            && replacement.end < access.start
         {
-            findings.stale.push((access.index, newer.index));
-            wrong_reads.push(vec![*access, *newer]);
+            findings.stale.push((access.index, replacement.index));
+            wrong_reads.push(vec![*access, *replacement]);
         }
     }
 
-    // The last read shows which writes are lost: those that began after its value was stored.
+    // A write is lost if it began after the last read's value was stored, and was acknowledged
+    // before that read began.
     if let Some(last) = reads.iter().find(|read| Some(&read.access) == last_read)
         && let Some(stored_by) = last.stored_by
     {
@@ -181,6 +196,7 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
         }
     }
 
+    // The earliest wrong read serves as evidence. Each list of accesses begins with its read.
     let first_wrong = wrong_reads.into_iter().min_by_key(|accesses| accesses[0].start);
     findings.evidence = match first_wrong {
         Some(accesses) => Some(Evidence::WrongRead(accesses)),
@@ -190,7 +206,7 @@ fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFind
     findings
 }
 
-/// A read, and the origin of its value.
+/// A read, and how late its value can have been stored.
 struct Read {
     access: Access,
     value: ValueId,
@@ -199,9 +215,9 @@ struct Read {
     stored_by: Option<u64>,
 }
 
-/// Returns the plain reads of a key, each with the latest tick by which its value can have been
+/// Returns the accesses that only read, each with the latest tick by which its value can have been
 /// stored.
-fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> {
+fn reads_with_storage_ticks(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> {
     let mut by_value: BTreeMap<ValueId, Vec<Access>> = BTreeMap::new();
     for access in accesses {
         if let Some(value) = access.reads
@@ -214,9 +230,12 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
     let mut all_reads = Vec::new();
     for (value, reads) in by_value {
         let writes = writes.with_value(value);
+        // The writes are sorted by start. `latest_ends[n]` is the latest end among `writes[..=n]`.
         let mut latest_ends = running_max(writes.iter().map(|write| write.end));
-        // The only write of a value has taken effect once a read has seen it, even if the write is
-        // indeterminate.
+
+        // If the value has only one write, that write took effect before any read of the value
+        // ended, even if it was never acknowledged. Nil is excluded: a read may also have seen it
+        // as the initial state.
         if let [end] = &mut latest_ends[..]
             && value != ValueId::Nil
         {
@@ -225,6 +244,7 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
             }
         }
 
+        // A read may have seen any write that began before the read ended.
         for access in reads {
             let begun_count = writes.partition_point(|write| write.start <= access.end);
             let stored_by = match latest_ends[..begun_count].last() {

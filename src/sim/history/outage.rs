@@ -1,6 +1,15 @@
 //! Finds the longest outage: a period in which requests failed and none succeeded, overall or on
 //! one key. A request that is only slow is no outage.
 //!
+//! An outage usually lasts from the first failing request to the next success (A). If no client was
+//! waiting after the last failure, nobody saw the outage go on, so it ends with that failure (B):
+//!
+//! ```text
+//! A   [ok]   [fail]   [fail]          B   [ok]   [fail]   [fail]        [ok]
+//!                       [---ok---]
+//!            |------outage-------|               |----outage---|
+//! ```
+//!
 //! A sharded store can serve most keys while some are unavailable. A history does not record
 //! shards, so each key is also measured separately.
 //!
@@ -29,13 +38,15 @@ pub(super) fn longest_outage(
     history: &[RecordedOp],
     is_of_kind: fn(&Action) -> bool,
 ) -> Option<Outage> {
+    // Keep the successes, and the failures for which the store was unavailable.
     let mut by_end: Vec<_> = history.iter().filter(|op| is_of_kind(&op.action)).collect();
     by_end.retain(|operation| operation.outcome == OpStatus::Ok || operation.is_unavailable);
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
-    // Split the operations by key, and by the number of calm periods before them. The key `None`
-    // stands for all keys. It sorts first, and so wins a tie.
+    // Split the operations into parts that are measured separately. Each operation is in two: that
+    // of its key, and that of all keys (`None`). Operations with a different number of calm periods
+    // before them are in different parts, so no outage spans a calm period.
     let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
     for operation in by_end {
         let calm_count = calm_ends.partition_point(|end| *end <= operation.start);
@@ -44,7 +55,8 @@ pub(super) fn longest_outage(
         }
     }
 
-    // Visit the parts in order, so that a tie always has the same winner.
+    // Visit the parts in order, so that a tie always has the same winner. `None` sorts first, so
+    // the outage of a single key wins only if it is longer than the overall one.
     let parts: BTreeMap<_, _> = parts.into_iter().collect();
     let mut longest: Option<Outage> = None;
     for ((key, _), part) in parts {
@@ -56,7 +68,8 @@ pub(super) fn longest_outage(
     longest
 }
 
-/// Returns the start of each `measured` failure that ends a calm period.
+/// Returns the moments at which calm periods end, ascending. Each is the start of a failure among
+/// the `measured` operations. A success of any kind in `history` can make a period calm.
 fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     let mut successes: Vec<_> =
         history.iter().filter(|op| op.outcome == OpStatus::Ok).map(|op| op.end).collect();
@@ -65,6 +78,7 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     failures.sort_by_key(|failure| failure.start);
 
     let mut ends = Vec::new();
+    // The latest end of the failures so far.
     let mut failing_until: Option<Moment> = None;
     for failure in failures {
         if let Some(from) = failing_until
@@ -76,7 +90,7 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
                 ends.push(failure.start);
             }
         }
-        failing_until = failing_until.max(Some(failure.end));
+        failing_until = Some(failing_until.map_or(failure.end, |until| until.max(failure.end)));
     }
     ends
 }
@@ -86,19 +100,22 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
 /// An outage lies between two successes. It excludes unobserved time: before the first request, and
 /// after the last failure if no client was waiting then.
 fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
-    // A period is a run of failures and the success that ends it. The last may lack a success.
-    // Iterate backwards, because a request that ends after an outage may have been waiting during
-    // it.
-    let mut periods =
+    // Cut the operations after each success. A *streak* is then any number of failures and the
+    // success that follows them, except that the final streak may end with a failure.
+    //
+    // Visit the streaks backwards, because a request of a later streak may have begun early, and so
+    // have been waiting during this streak's outage.
+    let mut streaks =
         by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
     let mut longest: Option<Outage> = None;
-    // The earliest start of a request in the periods visited so far.
+    // The earliest start of a request in the streaks visited so far.
     let mut earliest_start: Option<Moment> = None;
 
-    while let Some(period) = periods.next() {
-        let (last, failures) = period.split_last().expect("`split_inclusive` yields no empty part");
+    while let Some(streak) = streaks.next() {
+        let (last, failures) = streak.split_last().expect("`split_inclusive` yields no empty part");
 
-        // Since this moment, some request that outlasts `failures` has been waiting.
+        // The earliest start of the requests that end after `failures`: `last`, and those of all
+        // later streaks. From this moment until the end of `last`, some client is waiting.
         let waiting_since = match earliest_start {
             Some(start) => start.min(last.start),
             None => last.start,
@@ -108,7 +125,7 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
 
         let Some(until) = outage_end(failures, last, waiting_since) else { continue };
         // The outage begins with the first request, but not before the previous success.
-        let from = match periods.peek().and_then(|earlier| earlier.last()) {
+        let from = match streaks.peek().and_then(|earlier| earlier.last()) {
             Some(success) => first_request.max(success.end),
             None => first_request,
         };
@@ -122,14 +139,14 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
     longest
 }
 
-/// Returns the end of the outage in a period of `failures` and one `last` operation, or `None` if
-/// no request failed in it.
+/// Returns the end of the outage in a streak of `failures` and one `last` operation, or `None` if
+/// no request failed in it. From `waiting_since` on, some client waits until `last` has ended.
 fn outage_end(
     failures: &[&RecordedOp],
     last: &RecordedOp,
     waiting_since: Moment,
 ) -> Option<Moment> {
-    // The history ends during the outage.
+    // `last` has failed too, so the history ends during the outage.
     if last.is_unavailable {
         return Some(last.end);
     }

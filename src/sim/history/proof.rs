@@ -1,16 +1,21 @@
 //! Shrinks a non-linearizable key's history to a few operations that prove the violation.
 //!
-//! Not every subset is a proof: without the write that a read saw, even a correct history fails. A
-//! proof is therefore a set of *chosen* accesses together with their *sources*: every write whose
-//! value a chosen access could have read. The other writes cannot help, and the other reads only
-//! add constraints. If the whole key were linearizable, the proof would be too.
+//! A set of [accesses](Access) *fails* if it is not linearizable. Not every subset that fails is a
+//! proof: without the write that a read saw, even a correct history fails. A proof is therefore a
+//! failing set of *chosen* accesses together with their *sources*: every write whose value a chosen
+//! access could have read. Adding the remaining accesses cannot make it linearizable, because no
+//! chosen access could read the remaining writes, and the remaining reads only add constraints.
+//!
+//! Say that A writes 1, then B writes 2, and then C reads 1. If only C is chosen, A is its source,
+//! and the two do not fail. If B is chosen too, A is no source, because B had replaced its value
+//! before C began. B and C fail, and are a proof.
 //!
 //! An indeterminate increment may have read and written any number, so once one has begun, every
 //! write that has begun is a source.
 //!
 //! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen
-//! at first. Delta debugging then removes ever smaller runs while the rest still fails (Zeller and
-//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
+//! at first. Delta debugging then removes ever smaller runs of them while the rest still fails
+//! (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +25,8 @@ use super::search::{Budget, Decision, decide};
 /// Returns the indices of the operations that prove that `accesses` are not linearizable,
 /// ascending.
 ///
-/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer
-/// than necessary.
+/// `suspects`, such as a stale read and the write that it missed, are tried first. The work is
+/// bounded, so the proof for a hard history may be longer than necessary.
 pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
     let key = KeyAccesses::new(accesses);
     let mut budget = Budget::for_accesses(accesses.len());
@@ -57,14 +62,15 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
         run_length = run_length.min(chosen.len()).div_ceil(2);
         // Remove from the end, to keep the earliest violation.
         for first in (0..chosen.len()).step_by(run_length).rev() {
-            if budget.0 == 0 {
+            if budget.units == 0 {
                 return proof;
             }
 
             let end = chosen.len().min(first + run_length);
             let rest = [&chosen[..first], &chosen[end..]].concat();
             let attempt = with_sources(&rest, key);
-            // Removing a write can turn many older ones into sources, which enlarges the proof.
+            // Without a chosen write, the older writes that it replaced may become sources. So the
+            // attempt can be longer than the proof so far.
             if fails(&attempt, budget) && attempt.len() <= proof.len() {
                 chosen = rest;
                 proof = attempt;
@@ -77,11 +83,11 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
 /// Returns true if `accesses` are certain not to be linearizable.
 fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
     // One hard attempt must not exhaust the whole budget.
-    let allowance = budget.0 / ATTEMPT_SHARE;
-    let mut attempt_budget = Budget(allowance);
+    let allowance = budget.units / ATTEMPT_SHARE;
+    let mut attempt_budget = Budget { units: allowance };
     let decision = decide(accesses, &mut attempt_budget);
 
-    let search_cost = allowance - attempt_budget.0;
+    let search_cost = allowance - attempt_budget.units;
     budget.spend(search_cost + ACCESS_COST * accesses.len());
     decision == Decision::NotLinearizable
 }
@@ -94,8 +100,9 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
 
     let last_end =
         chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
+    // If an indeterminate increment began before the last chosen access ended, it may have read any
+    // number. Then every write that began by that end is a source.
     if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
-        // An indeterminate increment may have read any number, so every earlier write is a source.
         for access in key.all {
             let is_write = access.writes.is_some() || access.adds.is_some();
             if is_write && access.start <= last_end && !chosen_indices.contains(&access.index) {
@@ -105,24 +112,13 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
         return proof;
     }
 
-    // A read can see a write that starts before the read ends, and that no chosen write has
-    // replaced when it starts. These two ticks bound the read's *window*.
-    let chosen_writes = DoneWrites::new(chosen);
-    let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
-    for access in chosen {
-        for value in access.found() {
-            let from = chosen_writes.latest_start_before(access.start);
-            windows.entry(value).or_default().push((from, access.end));
-        }
-    }
-
-    // A write is a source if it overlaps a window of its value.
-    for (value, mut windows) in windows {
+    // Otherwise a write is a source if it overlaps the window of a chosen read of its value.
+    for (value, mut windows) in read_windows(chosen) {
         windows.sort_unstable();
-        let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
+        let latest_ends = running_max(windows.iter().map(|window| window.end));
         for write in key.writes.with_value(value) {
             // Of the windows that open before the write ends, one must close after it starts.
-            let open_count = windows.partition_point(|(from, _)| *from <= write.end);
+            let open_count = windows.partition_point(|window| window.start <= write.end);
             let is_source = latest_ends[..open_count].last().is_some_and(|end| write.start <= *end);
             if is_source && !chosen_indices.contains(&write.index) {
                 proof.push(as_source(write));
@@ -130,6 +126,29 @@ fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
         }
     }
     proof
+}
+
+/// The ticks that a write must overlap for a read to see it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Window {
+    /// The latest start of a chosen write that ended before the read began. That write has replaced
+    /// the value of every write that ended before this tick.
+    start: u64,
+    /// The end of the read.
+    end: u64,
+}
+
+/// Returns the window of each `chosen` access that reads, by the value that it found.
+fn read_windows(chosen: &[Access]) -> BTreeMap<ValueId, Vec<Window>> {
+    let chosen_writes = DoneWrites::new(chosen);
+    let mut windows: BTreeMap<ValueId, Vec<Window>> = BTreeMap::new();
+    for access in chosen {
+        for value in access.found() {
+            let start = chosen_writes.latest_start_before(access.start);
+            windows.entry(value).or_default().push(Window { start, end: access.end });
+        }
+    }
+    windows
 }
 
 /// Returns `write` without its condition. Only an indeterminate increment keeps its amount, because

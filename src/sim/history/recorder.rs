@@ -1,6 +1,10 @@
 //! Records the history of a session: each request with its node, its times and its outcome, and the
 //! faults.
 //!
+//! The caller brackets each request with [`HistoryRecorder::begin`], which returns a [`Ticket`],
+//! and [`HistoryRecorder::end`]. Each start and end gets the next *tick*, a counter that orders all
+//! events. [`HistoryRecorder::history`] then returns the operations in a form that can be checked.
+//!
 //! Each request is assigned the lowest idle client number. As in Jepsen, a client is retired after
 //! an indeterminate request, because that request may still be in flight.
 
@@ -20,6 +24,8 @@ use crate::api::{AnomalyCounts, Error, ErrorCode, KeyAction, OpReport};
 /// Records a history. The default recorder has zero capacity and records nothing.
 #[derive(Debug, Default)]
 pub struct HistoryRecorder {
+    /// The operations in the order of their starts. Until one is answered, its end equals its
+    /// start.
     operations: Vec<RecordedOp>,
     faults: Vec<HistoryFault>,
     node_names: NodeNames,
@@ -38,7 +44,8 @@ pub struct HistoryRecorder {
     /// The expected version of each version-conditional write, by operation index.
     expected_versions: BTreeMap<usize, Version>,
     ownership: Ownership,
-    /// True after a restart. Clients may have written a key again since it was deleted.
+    /// True after a [restart](HistoryRecorder::restart). A key may then have a value when the
+    /// history begins, because a client may have written it again since all keys were deleted.
     begins_late: bool,
     /// The estimated memory use and its limit, in bytes.
     bytes: usize,
@@ -50,7 +57,7 @@ pub struct HistoryRecorder {
 pub struct Ticket {
     /// The index of its operation, until the history is restarted.
     index: usize,
-    /// The tick of its start.
+    /// The tick of its start. After a restart, it tells the ticket from a new one with that index.
     tick: u64,
 }
 
@@ -105,11 +112,12 @@ impl HistoryRecorder {
             if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
                 continue;
             }
-            // Its outage belongs to the old history.
+            // The store failed this request in the old history, so it is no outage in the new one.
             operation.is_unavailable = false;
             operation.start = self.next_moment(now);
             operation.end = self.next_moment(now);
-            // The expected version's value is no longer known, so drop the condition.
+            // A condition on a version is checked by that version's value, which only the old
+            // history knew. So treat the write as unconditional.
             if old.expected_versions.contains_key(&index) {
                 operation.action = Action::Write(operation.action.written().flatten());
             }
@@ -120,7 +128,8 @@ impl HistoryRecorder {
         }
     }
 
-    /// Records a request, unless the history is full. Call it before the request is sent.
+    /// Records a request. Call it before the request is sent. Returns `None` if the request is not
+    /// recorded, because the history is full or the request is a transaction.
     pub fn begin(
         &mut self,
         key: &Key,
@@ -153,6 +162,7 @@ impl HistoryRecorder {
         let action = match self.convert_action(action) {
             Some(action) => action,
             None => {
+                // The action is only a placeholder, because `history` leaves this key out.
                 self.inexpressible.insert(key.clone());
                 Action::Write(None)
             }
@@ -230,7 +240,8 @@ impl HistoryRecorder {
 
     /// Records the response to a request. Call it after the response arrives.
     pub fn end(&mut self, ticket: Option<Ticket>, answer: Result<&OpReport, &Error>, now: Time) {
-        // Once the history is full, a read may return an unrecorded write, so leave it unanswered.
+        // A full history misses later writes. A read that returned one of them would look like a
+        // violation, so record no more responses.
         if self.is_full() {
             return;
         }
@@ -260,7 +271,8 @@ impl HistoryRecorder {
                 self.versions[index] = written.version;
             }
             Ok(OpReport::Committed(_)) => operation.outcome = OpStatus::Ok,
-            // A failed condition counts as a read.
+            // A write whose condition failed changed nothing, but has seen the key's value. So it
+            // becomes a successful read.
             Err(Error::ConditionFailed { found, .. }) => {
                 let (value, version) = match found {
                     Some((value, version)) => (Some(value.clone()), *version),
@@ -294,6 +306,7 @@ impl HistoryRecorder {
         inexpressible.extend(self.replace_versions(&mut operations));
         operations.retain(|operation| !inexpressible.contains(&operation.key));
 
+        // Add the values that keys had at the start, and drop the keys that others have written.
         let shared_keys = self.ownership.explain_values(&mut operations, self.begins_late);
         self.number_lines(&mut operations);
         let inexpressible_keys = inexpressible.into_iter().collect();
@@ -306,8 +319,9 @@ impl HistoryRecorder {
         }
     }
 
-    /// Rewrites version conditions as value conditions. Returns the keys where the version's value
-    /// is unknown.
+    /// Rewrites "write if the version is V" as "write if the value is that of V", because a history
+    /// has no versions. Returns the keys for which that value is unknown. `operations` is a copy of
+    /// the recorder's own.
     fn replace_versions(&self, operations: &mut [RecordedOp]) -> Vec<Value> {
         if self.expected_versions.is_empty() {
             return Vec::new();
@@ -346,11 +360,12 @@ impl HistoryRecorder {
         let Some(last) = self.last else { return };
         for operation in operations.iter_mut() {
             if operation.end == operation.start {
-                // Adding the start gives each a tick of its own.
+                // The operation is unanswered. Adding its start tick keeps these ends distinct.
                 operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
             }
         }
 
+        // A saved file has one line per tick, in order. An operation's line is that of its start.
         let mut ticks: Vec<u64> =
             operations.iter().flat_map(|op| [op.start.tick, op.end.tick]).collect();
         // The start and the end of a fault take a line too.
@@ -375,7 +390,8 @@ impl HistoryRecorder {
     pub fn note_faults(&mut self, faults: Vec<String>, now: Time) {
         let last = self.last;
         let moment = self.next_moment(now);
-        // Unanswered requests end at the last moment, so do not advance it if nothing changed.
+        // Take the moment back if no fault has begun or ended. Unanswered requests end at the last
+        // moment, so an unused one would make them look longer.
         if self.is_full() || !HistoryFault::update(&mut self.faults, moment, faults) {
             self.last = last;
         }

@@ -1,4 +1,7 @@
 //! One key's operations, reduced to the fields that linearizability depends on.
+//!
+//! Times are *ticks*: positions in the order of all starts and ends in the history. An operation is
+//! *done* if it was acknowledged, and *indeterminate* if its client never learned the outcome.
 
 use std::collections::HashMap;
 
@@ -32,7 +35,7 @@ impl ValueId {
 /// does an increment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
-    /// The value that the key must have at that moment.
+    /// The value that the key must have when the access takes effect.
     pub reads: Option<ValueId>,
     /// The value that it has afterwards.
     pub writes: Option<ValueId>,
@@ -182,8 +185,10 @@ impl DoneWrites {
         &self.by_end[..self.by_end.partition_point(|write| write.end < tick)]
     }
 
-    /// Returns the latest start of a write that ended before `tick`, or 0. A read that starts at
-    /// `tick` may not return the value of a write that ended earlier than this.
+    /// Returns the latest start of a write that ended before `tick`, or 0.
+    ///
+    /// If write A ended before that start, another write came wholly between A and `tick`. So a
+    /// read that starts at `tick` cannot see A.
     pub fn latest_start_before(&self, tick: u64) -> u64 {
         let ended = self.before(tick).len();
         self.latest_starts[..ended].last().copied().unwrap_or(0)
@@ -191,6 +196,7 @@ impl DoneWrites {
 
     /// Returns the first write to end among those that began after `tick`.
     pub fn first_after(&self, tick: u64) -> Option<&Access> {
+        // The running maximum first exceeds `tick` at the first write whose own start does.
         self.by_end.get(self.latest_starts.partition_point(|start| *start <= tick))
     }
 }

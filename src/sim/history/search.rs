@@ -5,12 +5,17 @@
 //! looks for an order (Wing and Gong, 1993), and memoises visited states (Lowe, "Testing for
 //! Linearizability", 2017). It gives up when its budget is spent.
 //!
+//! The search builds an order of the key's [accesses](Access), one step at a time. A *done* access
+//! has completed, and must be in the order. An *indeterminate* write has an unknown outcome, so it
+//! may take effect at any time after its start, or never. The key is linearizable if all done
+//! accesses can be placed.
+//!
 //! Four rules prune the search without losing a valid order:
 //! - A read that matches the current value takes effect at once. It changes nothing, so waiting
 //!   cannot help.
 //! - An indeterminate write takes effect only if another operation needs its value, or one derived
 //!   from it by increments.
-//! - Of several equivalent indeterminate writes, the earliest is taken.
+//! - Of several indeterminate writes with the same condition and effect, the earliest is taken.
 //! - A state is skipped if it was already reached using a subset of the same indeterminate writes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -30,17 +35,19 @@ pub enum Decision {
 /// The remaining search budget. One unit is about one word stored or compared, so the budget bounds
 /// both time and memory, and the result is the same on every machine.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget(pub usize);
+pub struct Budget {
+    pub units: usize,
+}
 
 impl Budget {
     /// Returns the budget for a key with this many accesses: a few seconds, and more for a long
     /// history.
     pub fn for_accesses(accesses: usize) -> Budget {
-        Budget(BASE_BUDGET + BUDGET_PER_ACCESS * accesses)
+        Budget { units: BASE_BUDGET + BUDGET_PER_ACCESS * accesses }
     }
 
     pub fn spend(&mut self, units: usize) {
-        self.0 = self.0.saturating_sub(units);
+        self.units = self.units.saturating_sub(units);
     }
 }
 
@@ -57,8 +64,8 @@ pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
 struct Search {
     /// The completed accesses, sorted by start.
     done: Vec<Access>,
-    /// The indeterminate writes, keyed by written value and then by expected value. Each list is
-    /// sorted by start.
+    /// The indeterminate writes, keyed by written value and then by expected value (`None` if
+    /// unconditional). Each list is sorted by start.
     indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
     /// The indeterminate increments, keyed by amount and sorted by start.
     increments: BTreeMap<i64, Vec<Access>>,
@@ -68,7 +75,7 @@ struct Search {
 #[derive(Clone)]
 struct State {
     position: Position,
-    /// The indices of the indeterminate writes that have taken effect, ascending.
+    /// The [`Access::index`] of each indeterminate write that has taken effect, ascending.
     used: Vec<usize>,
 }
 
@@ -76,7 +83,8 @@ struct State {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Position {
     value: ValueId,
-    /// The number of done accesses that have taken effect or are `open`.
+    /// The first `admitted` accesses of [`Search::done`] have taken effect or are `open`. The rest
+    /// start too late to be next.
     admitted: usize,
     /// The sorted indices into [`Search::done`] of the accesses that may be next. They all overlap
     /// in time.
@@ -88,7 +96,7 @@ struct Position {
 enum Step {
     /// The access at this index in [`Search::done`].
     Done(usize),
-    /// The indeterminate write with this index.
+    /// The indeterminate write with this [`Access::index`], and the value that it `writes`.
     Indeterminate { index: usize, writes: ValueId },
 }
 
@@ -129,7 +137,7 @@ impl Search {
             if state.position.open.is_empty() {
                 return Decision::Linearizable;
             }
-            if budget.0 == 0 {
+            if budget.units == 0 {
                 return Decision::Undecided;
             }
 
@@ -143,13 +151,14 @@ impl Search {
                 let steps = self.steps(&state, budget);
                 path.push((state, steps));
             }
-            next = self.backtrack(&mut path);
+            next = self.next_state(&mut path);
         }
         Decision::NotLinearizable
     }
 
-    /// Takes the last step on the path that was not tried yet, and returns the state after it.
-    fn backtrack(&self, path: &mut Vec<(State, Vec<Step>)>) -> Option<State> {
+    /// Takes an untried step from the deepest state on the path that has one, and returns the state
+    /// after it. Returns `None` once all steps are tried.
+    fn next_state(&self, path: &mut Vec<(State, Vec<Step>)>) -> Option<State> {
         loop {
             let (state, steps) = path.last_mut()?;
             if let Some(step) = steps.pop() {
@@ -202,7 +211,8 @@ impl Search {
                 .values()
                 .filter_map(|equivalents| next_unused(equivalents))
                 .collect();
-            // Increments may lead from any number to the one that is needed.
+            // Increments may lead from any number to the one that is needed, so every written
+            // number is needed too. Numbers sort before the other values.
             if !increments.is_empty() {
                 let written_values = self.indeterminate.keys();
                 needed_values.extend(written_values.take_while(|value| value.number().is_some()));

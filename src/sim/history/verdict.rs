@@ -126,7 +126,9 @@ fn count(operation: &RecordedOp, verdict: &mut Verdict) {
     }
 }
 
+/// Decides whether the `operations` of one key are linearizable, and adds the result to `verdict`.
 fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
+    // An access is an operation in the form that the checks use. Failed operations have none.
     let accesses = register::accesses(operations);
     let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;
@@ -150,6 +152,7 @@ fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
 }
 
 /// Returns a few operations, sorted by start, that prove that their key is not linearizable.
+/// `evidence` is `None` if the search found the violation, and no anomaly points to it.
 fn prove(
     evidence: Option<Evidence>,
     operations: &[&RecordedOp],
@@ -168,7 +171,7 @@ fn prove(
 }
 
 /// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes.
-/// That shows where the value came from.
+/// That shows where the value came from. `proof` holds indices into `operations`.
 fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
     let mut explained_values: BTreeSet<_> =
         proof.iter().filter_map(|index| operations[*index].action.written()).collect();
@@ -181,7 +184,8 @@ fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTree
 
         let writes = (0..operations.len())
             .filter(|index| operations[*index].action.written().as_ref() == Some(&value));
-        // Prefer a write that began before the read ended, then one that did not fail.
+        // Prefer a write that began before the read ended, then one that did not fail, then the one
+        // that began closest to the end of the read. `false` sorts first.
         let distance = |index: &usize| {
             let write = operations[*index];
             (

@@ -1,4 +1,13 @@
-//! Writes a history in Jepsen's format, one event per line.
+//! Writes a history in Jepsen's format, one event per line. An operation has two events, its start
+//! and its end. In EDN:
+//!
+//! ```text
+//! {:process 0, :type :invoke, :f :write, :key "apple", :value "red", :time 6833000}
+//! {:process 0, :type :ok, :f :write, :key "apple", :value "red", :time 8120000}
+//! ```
+//!
+//! `process` is the client, and `time` is in nanoseconds. Faults and omissions are events of the
+//! *nemesis*, Jepsen's name for the process that injects faults.
 
 use kvsim_core::types::{Value, escape};
 use serde_json::Value as Json;
@@ -8,7 +17,9 @@ use super::{Action, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp};
 /// The format of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HistoryFormat {
+    /// Clojure's data notation, which Jepsen uses.
     Edn,
+    /// One JSON object per line, with the same fields.
     JsonLines,
 }
 
@@ -26,7 +37,8 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
         }
     }
 
-    // Omissions go last, so that operations keep their line numbers.
+    // Say which keys and requests the history lacks. These events go last, so that the operations
+    // keep their line numbers.
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
     let left_out: Vec<_> =
         inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)).collect();
@@ -37,7 +49,8 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
         }
     }
 
-    // The sort is stable, so a replaced fault ends before its successor begins.
+    // One fault may replace another at the same moment. The sort is stable, so the old fault's end
+    // stays before the new one's start.
     events.sort_by_key(|(moment, _)| *moment);
 
     let line = |(moment, subject)| match subject {
@@ -137,7 +150,8 @@ fn nanoseconds(moment: Moment) -> u128 {
     u128::from(moment.time.0) * 1_000
 }
 
-/// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.
+/// Returns `bytes` as a string literal, or the format's null for `None`. Bytes that are not
+/// printable text are first quoted and escaped as at the prompt, such as `"\xff"`.
 fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
     let Some(bytes) = bytes else {
         return match format {
@@ -151,8 +165,8 @@ fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
         Ok(text) if !text.starts_with('"') && !text.contains(char::is_control) => text.to_owned(),
         _ => escape::quoted(bytes),
     };
-    // Without control characters only quotes and backslashes need an escape, and EDN has the same
-    // two.
+    // The JSON string is valid EDN too: `text` has no control characters, so only quotes and
+    // backslashes are escaped, and both formats do that in the same way.
     Json::from(text).to_string()
 }
 

@@ -1,5 +1,19 @@
 //! A circle of text with labelled marks. Hash 0 is at the top, and hashes grow clockwise.
 //!
+//! ```text
+//!               · · > · ·
+//!           ·               ·
+//!         ·                   ·
+//!        ·                     o node3
+//!       ·                       ·
+//! node3 o                       ·
+//! node2 o                       o node2
+//!  node4 o                     o node4
+//!         ·                   * apple
+//!           ·               ·
+//!         node1 o · < · o node1
+//! ```
+//!
 //! Each row has one slot on its right and one on its left, so labels never overlap. A mark takes
 //! the slot nearest to its hash, or a neighbouring one. Its position is therefore approximate, but
 //! the order of the marks is exact.
@@ -7,7 +21,7 @@
 use anstyle::Style;
 use console::measure_text_width;
 
-/// A line of styled text.
+/// A line of text, in pieces that each have a style.
 pub(super) type Row = Vec<(Style, String)>;
 
 /// A labelled point on the circle.
@@ -34,12 +48,13 @@ pub(super) fn draw(marks: Vec<Mark>, dot: char, caption: &[&str]) -> Vec<Row> {
     let dim = Style::new().dimmed();
     let mut rows = Vec::new();
     for (index, &(indent, _)) in OUTLINE.iter().enumerate() {
-        let left_end = match &left[ROWS - 1 - index] {
+        let (left_style, left_text) = match &left[ROWS - 1 - index] {
             Some(mark) => (mark.style, format!("{} {}", mark.label, mark.symbol)),
             None => (dim, dot.to_string()),
         };
-        let padding = " ".repeat(margin + indent + 1 - measure_text_width(&left_end.1));
+        let padding = " ".repeat(margin + indent + 1 - measure_text_width(&left_text));
 
+        // The circle is indented on both sides, and each of its two ends takes a column.
         let inner_width = DIAMETER - 2 * indent - 2;
         let inside = (dim, format!("{:^inner_width$}", inner_text(index, dot, caption)));
 
@@ -47,7 +62,7 @@ pub(super) fn draw(marks: Vec<Mark>, dot: char, caption: &[&str]) -> Vec<Row> {
             Some(mark) => (mark.style, format!("{} {}", mark.symbol, mark.label)),
             None => (dim, dot.to_string()),
         };
-        rows.push(vec![(Style::new(), padding), left_end, inside, right_end]);
+        rows.push(vec![(Style::new(), padding), (left_style, left_text), inside, right_end]);
     }
     rows
 }
@@ -67,7 +82,7 @@ fn inner_text(row: usize, dot: char, caption: &[&str]) -> String {
     }
 }
 
-/// Returns the slots, clockwise from the top.
+/// Gives each mark a slot of its own. Returns the slots, clockwise from the top.
 fn place(mut marks: Vec<Mark>) -> [Option<Mark>; SLOTS] {
     marks.sort_by_key(|mark| mark.hash);
     let count = marks.len();

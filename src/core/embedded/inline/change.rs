@@ -1,5 +1,8 @@
 //! Runs ring changes, and the [fence](crate::protocol#terms) that makes every node adopt a
 //! topology.
+//!
+//! A replica serves a request at once, but a [`CommitRound`] holds back each reply that depends on
+//! the replica's WAL, and each refusal. Committing the round releases them.
 
 use std::iter;
 use std::num::NonZero;
@@ -14,14 +17,16 @@ use crate::ring::topology::Topology;
 use crate::types::NodeId;
 use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
-/// The number of consecutive waits without a reply after which a change is stuck: twice its
-/// silence timeout. In-process replicas reply immediately, so only a failed WAL can cause this.
+/// The number of consecutive waits without a successful reply after which a change is stuck. Each
+/// wait skips to the next resend, so together they last twice the change's silence timeout.
+/// In-process replicas reply immediately, so only a failed WAL can cause this.
 const MAX_IDLE_WAITS: u32 = 100;
 
 impl InlineDriver {
-    /// Runs a ring change to completion. A joining node must have been inserted.
+    /// Runs a ring change to completion. A joining node must already be in the driver's table of
+    /// nodes.
     ///
-    /// `on_progress` sees the change after each published stage and each round of replies.
+    /// `on_progress` sees the change after each published stage and each commit of the WALs.
     ///
     /// # Errors
     /// Returns a node whose WAL has failed, if the change can neither finish nor abort without it.
@@ -47,7 +52,7 @@ impl InlineDriver {
             // Deliver them, and pass on the replies that need no commit.
             let mut has_replies = false;
             for (to, id, staged) in self.deliver_all(requests, &mut round) {
-                if let Some(reply) = round.take(id, to, staged) {
+                if let Some(reply) = round.reply_or_hold(id, to, staged) {
                     has_replies = true;
                     idle_waits = 0;
                     change.on_reply(to, id, Ok(reply));
@@ -69,7 +74,8 @@ impl InlineDriver {
                 // timer.
                 ChangeStep::Wait if round.is_empty() => {
                     idle_waits += 1;
-                    change.on_time(change.wake_at(), |_| true);
+                    let is_up = |_node| true;
+                    change.on_time(change.wake_at(), is_up);
                     round.refresh();
                 }
                 // Commit the WALs, which releases the held replies.
@@ -96,7 +102,8 @@ impl InlineDriver {
     }
 
     /// Delivers requests in parallel, on one thread per CPU, because a change spends most of its
-    /// time copying data.
+    /// time copying data. Takes each request with its receiver and its id, and returns both with
+    /// the reply.
     fn deliver_all(
         &self,
         requests: Vec<(NodeId, u64, Request)>,
@@ -143,7 +150,8 @@ impl InlineDriver {
         let request = Request::Fence { topology: Arc::clone(topology) };
         let mut round = CommitRound::new(self);
         for node in self.nodes.load().iter().map(|replica| replica.id()) {
-            // An immediate reply is a success, because refusals are always deferred to the commit.
+            // A reply that `send` returns at once is a success, and can be ignored: the round holds
+            // back all refusals. The node identifies each reply, so the tag is `()`.
             round.send((), node, self.clock.now(), &request);
         }
 

@@ -1,5 +1,10 @@
 //! Group commit: delivers requests to replicas, and holds their replies back until each touched WAL
 //! is committed once.
+//!
+//! To *stage* a request, a replica applies it and buffers its WAL records. Its reply may be
+//! released only once those records are committed. So the driver calls [`CommitRound::send`] for
+//! every request that is ready, and then [`CommitRound::commit`], which releases the replies. That
+//! is one *round*.
 
 use std::{iter, mem};
 
@@ -15,7 +20,8 @@ pub struct CommitRound<'a, T> {
     driver: &'a InlineDriver,
     /// The reachable replicas, which this guard keeps alive.
     pub nodes: Guard<Arc<NodeTable>>,
-    /// The earlier values of `nodes`: a node that has left since may have a reply held back here.
+    /// The earlier values of `nodes`. A node may leave while its reply is held back, and `commit`
+    /// must still find its WAL.
     old_tables: Vec<Guard<Arc<NodeTable>>>,
     /// The replies that are held back, with their tags and senders.
     held_replies: Vec<(T, NodeId, Result<Reply, Refusal>)>,
@@ -50,15 +56,15 @@ impl<'a, T> CommitRound<'a, T> {
             // The node may have joined since the round began.
             self.refresh();
         }
-        self.take(tag, to, self.stage(to, now, request))
+        self.reply_or_hold(tag, to, self.stage(to, now, request))
     }
 
-    /// Stages a request at the replica `to`. Pass the result to [`CommitRound::take`].
+    /// Stages a request at the replica `to`. Pass the result to [`CommitRound::reply_or_hold`].
     #[inline]
     pub fn stage(&self, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let Some(replica) = self.nodes.get(to) else {
-            // A node is withdrawn after a topology without it is published, so the sender plans
-            // with an older one.
+            // A node leaves the table only after a topology without it is published. So the sender
+            // normally has an older topology, and gets the current one to plan again.
             let topology = self.driver.topology.load_full();
             return Err(if topology.name(to).is_some() {
                 Refusal::Stopped
@@ -72,7 +78,12 @@ impl<'a, T> CommitRound<'a, T> {
     /// Returns the reply of `from` if it depends on no WAL, and otherwise holds it back. A refusal
     /// is held back too, so that it does not overtake the acknowledgements that are already held.
     #[inline]
-    pub fn take(&mut self, tag: T, from: NodeId, staged: Result<Staged, Refusal>) -> Option<Reply> {
+    pub fn reply_or_hold(
+        &mut self,
+        tag: T,
+        from: NodeId,
+        staged: Result<Staged, Refusal>,
+    ) -> Option<Reply> {
         let answer = match staged {
             Ok(Staged { reply, durability: Durability::None }) => return Some(reply),
             Ok(Staged { reply, durability }) => {

@@ -22,6 +22,7 @@ impl NodeTable {
         self.replicas.iter().flatten()
     }
 
+    /// Returns a copy of the table in which `node` has this `replica`. `None` removes the node.
     pub(super) fn with_replica(&self, node: NodeId, replica: Option<Arc<Replica>>) -> NodeTable {
         let index = node.0 as usize;
         let mut replicas = self.replicas.clone();

@@ -1,4 +1,9 @@
 //! Drives one put or get: executes the steps of its [`Operation`] against in-process replicas.
+//!
+//! The caller starts an operation, which picks its replicas from the current topology (its *plan*).
+//! [`InlineDriver::run`] then calls [`InlineDriver::advance`] until the operation is over, and the
+//! caller takes the outcome. A reply that depends on a WAL write is *held back* by the
+//! [`CommitRound`] until that WAL is committed.
 
 use super::InlineDriver;
 use super::commit_round::CommitRound;
@@ -32,6 +37,7 @@ struct InlineOpState {
     /// The number of replies that are held back until their WALs are committed.
     held_replies: u32,
     outcome: Option<Result<Outcome, Unavailable>>,
+    /// True once the operation needs no more polling. The outcome may be known earlier.
     is_over: bool,
 }
 
@@ -70,7 +76,7 @@ impl RunningOp {
         self.operation.key()
     }
 
-    /// See [`Operation::floor`].
+    /// Returns the version up to which a missing key counts as deleted: see [`Operation::floor`].
     pub(crate) fn floor(&self) -> Version {
         self.operation.floor()
     }
@@ -92,8 +98,8 @@ impl RunningOp {
 }
 
 impl InlineDriver {
-    /// Plans a put. Its version must come from this driver's clock; it gets a new one if the data
-    /// is cleared meanwhile.
+    /// Plans a put. Its version must come from this driver's clock. If a clear of all data has
+    /// covered that version since, the put gets a new one.
     #[inline]
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
@@ -137,7 +143,8 @@ impl InlineDriver {
         })
     }
 
-    /// Polls an operation until it finishes or must wait for held-back replies.
+    /// Polls an operation until it finishes or must wait for held-back replies. `round` tags those
+    /// replies with `index`, the operation's position in its batch.
     pub(super) fn advance(&self, index: usize, op: &mut RunningOp, round: &mut CommitRound<usize>) {
         let RunningOp { operation, state } = op;
         while !state.is_over {
@@ -182,8 +189,8 @@ impl InlineDriver {
         }
     }
 
-    /// Continues under the newest topology, or ends the operation if no member is left. A shrinking
-    /// ring does not fail it: if its level has become too high, all replicas must answer.
+    /// Continues under the newest topology, or ends the operation if no member is left. If the ring
+    /// has become too small for the operation's consistency level, it needs all replicas instead.
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
         let topology = self.topology.load();
         let level = state.level;
@@ -206,28 +213,30 @@ impl InlineDriver {
         level: Level,
     ) -> Result<(), NoPlan> {
         let token = operation.key().token();
+        let may_keep_answers = true;
         // Only a put has a version.
         let Some(version) = state.version else {
             let (plan, repair) = topology.read_and_repair_plans(token, level)?;
-            operation.replan_get(plan, repair, true);
+            operation.replan_get(plan, repair, may_keep_answers);
             return Ok(());
         };
 
         let plan = topology.write_plan(token, level)?;
-        // Some replicas may have taken a cleared version and dropped it, and the others will refuse
-        // it. The put begins again, unless replies about the old version are still held back.
+        // If a clear has covered the put's version, the replicas that stored it have dropped it,
+        // and the others will refuse it. So restart with a new version, but not while replies are
+        // held back: they are about the old version, and must not count for the new one.
         if state.held_replies == 0
             && let Some(newer) = self.version_after_clear(version, topology)
         {
             state.version = Some(newer);
             operation.replan_put_above(plan, newer);
         } else {
-            operation.replan_put(plan, true);
+            operation.replan_put(plan, may_keep_answers);
         }
         Ok(())
     }
 
-    /// Returns a new version if `topology` has cleared `version`.
+    /// Returns a new, higher version if the last clear in `topology` deletes `version`.
     #[inline]
     fn version_after_clear(&self, version: Version, topology: &Topology) -> Option<Version> {
         let cleared_before = topology.record().cleared_before;

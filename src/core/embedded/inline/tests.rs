@@ -155,8 +155,14 @@ fn gc_of_equal_replicas_skips_comparison() {
         cluster.run_put(key("key"), tombstone, Level::All),
         Ok(Outcome::Stored { .. })
     ));
-    let gc_candidates =
-        || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
+    let gc_candidates = || {
+        cluster
+            .driver
+            .nodes()
+            .iter()
+            .map(|replica| replica.store().gc_counts().garbage)
+            .sum::<u64>()
+    };
     assert_eq!(gc_candidates(), 3);
 
     let now = cluster.driver.clock().now();

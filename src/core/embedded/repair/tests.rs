@@ -11,7 +11,7 @@ fn store() -> KeyValueStore {
 
 /// How many versions each server holds.
 fn held(store: &KeyValueStore) -> Vec<u64> {
-    store.inner().driver.nodes().iter().map(|replica| replica.store().gc_counts().0).collect()
+    store.inner().driver.nodes().iter().map(|replica| replica.store().gc_counts().entries).collect()
 }
 
 #[test]

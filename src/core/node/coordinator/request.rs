@@ -1,4 +1,9 @@
 //! Client requests and their responses.
+//!
+//! A *change* is a client's request for an atomic read-modify-write, such as a compare-and-set or
+//! an increment. An *update* is the [operation](crate::protocol::operation) that carries it out, by
+//! running Paxos on the key. A put or a get can become an update too. That happens if it is
+//! *outvoted*: its replicas report a higher Paxos ballot from a concurrent update of the key.
 
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{Effect, NodeList, Outcome, Unavailable, all_replicas};
@@ -26,15 +31,15 @@ pub struct ClientRequest {
 pub enum ClientOp {
     /// Reads the key.
     Get,
-    /// Writes `value`, or a tombstone for `None`. `expires` is a
+    /// Writes `value`, or a tombstone for `None`, without reading the key first. `expires` is a
     /// [wall-clock](crate::node::Now::wall) time.
     Put { value: Option<Value>, expires: Option<Time> },
     /// Reads the key, then writes a tombstone. The response says whether the key existed.
     Delete,
-    /// Runs an atomic read-modify-write, which needs a majority at any level. `expires` is as for a
-    /// put.
+    /// Runs an atomic read-modify-write. It needs a majority, even at a lower consistency level.
+    /// `expires` is as for a put.
     Change { change: KeyChange, expires: Option<Time> },
-    /// Runs a transaction, which needs a majority at any level. The request's key is unused.
+    /// Runs a transaction, which also needs a majority. The request's key is unused.
     Transaction(Arc<Transaction>),
 }
 
@@ -66,20 +71,23 @@ pub struct ClientAnswer {
     pub outcome: Result<Outcome, Unavailable>,
     pub key: Key,
     pub level: Level,
-    /// Set for a put, a change, and a delete whose read has succeeded.
+    /// Set for a put or a change. A delete continues as a put once it has read the key, so this is
+    /// unset for a delete whose read failed.
     pub is_write: bool,
-    /// Set for a change, and for a put or a get that a ballot has outvoted.
+    /// Set if the request ran as an update: it is a change, or a put or a get that was outvoted by
+    /// a concurrent update of its key.
     pub is_update: bool,
-    /// The effect of a successful update.
+    /// Says whether a successful update wrote the key, left it unchanged or only read it.
     pub effect: Option<Effect>,
     /// The written entry with its final version; `None` for a read, or a write that could not
     /// start. For an update, the last entry sent, unless the update failed.
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,
-    /// Set if a write has restarted above a version from the future.
+    /// Set if the put was retried with a higher version, because a replica held a version from a
+    /// fast clock that would have won over the put.
     pub retried_for_skew: bool,
-    /// The operation's final plan.
+    /// The replicas and the quorum of the operation's last attempt.
     pub planned: PlanSummary,
     /// The replicas that have confirmed the write.
     pub confirmed: NodeList,
@@ -89,15 +97,16 @@ pub struct ClientAnswer {
     pub versions_seen: usize,
 }
 
-/// The replicas that an operation's plan involves.
+/// A summary of an operation's *plan*: the replicas to ask, and the quorum to reach.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanSummary {
+    /// The epoch of the topology that the plan is based on.
     pub epoch: Epoch,
     /// The key's replicas, in preference order.
     pub replicas: Replicas,
     /// How many of them must reply.
     pub needed: u8,
-    /// During a ring change, the replicas of both rings.
+    /// The `replicas`, and during a ring change also the key's replicas in the next ring.
     pub all_replicas: NodeList,
 }
 

@@ -1,10 +1,15 @@
-//! Gets and puts that are outvoted by an update's ballot wait for one *shared read* of their key.
+//! Lets all outvoted gets and puts of a key wait for one *shared read* of that key.
 //!
-//! If each request took its own ballot, it would outvote the next, and a single update would turn
-//! all traffic on a hot key into updates forever. Instead, the shared read retries a plain get
-//! until the update is accepted. It becomes an update itself only after being outvoted for longer
-//! than an update takes. That resolves a dead coordinator's ballot, and keeps continuous updates
-//! from starving readers.
+//! An update (a conditional write or an increment) runs Paxos: it first *prepares* a ballot on the
+//! key's replicas, and then has them *accept* its result. In between, those replicas can *outvote*
+//! plain gets and puts: their replies do not count towards a majority.
+//!
+//! An outvoted request could continue as an update. But its ballot would outvote the next request,
+//! so a single update would turn all traffic on a hot key into updates forever. Instead, the
+//! requests wait while the shared read repeats a plain get until the competing update is accepted.
+//! The shared read becomes an update itself only after being outvoted for longer than an update
+//! takes. That resolves a dead coordinator's ballot, and keeps continuous updates from starving
+//! readers.
 //!
 //! ```text
 //! first request --> paused --timer--> reading --outvoted for too long--> updating
@@ -13,23 +18,36 @@
 //!                    +--requests remain-- finished <------------------------+
 //! ```
 //!
+//! Each get of a shared read runs as a [`Task`] of its own. The coordinator calls:
+//!
+//! 1. [`SharedReads::join`] for each outvoted request.
+//! 2. [`SharedReads::take_due`] when a pause is over, and starts the returned get.
+//! 3. [`SharedReads::read_again`] if that get is outvoted too.
+//! 4. [`SharedReads::on_outcome`] when the task has an outcome, or [`SharedReads::on_refusal`] if
+//!    it cannot start; and then [`SharedReads::end_or_repeat`].
+//!
 //! # Safety
 //! A request only uses the result of a get that started after it. That get runs entirely within the
 //! request and at the same consistency level, so a waiting get can be linearized at the same point.
 //!
-//! A waiting put succeeds if enough replicas have acknowledged it, and the get finds it or a newer
-//! plain put. The newer put did not depend on the old value, so the waiting put counts as
-//! overwritten. It cannot resurface, because a majority has voted for the newer version. Otherwise
-//! the put is retried as an update. That includes finding a future version, which may have been
-//! written long before the put.
+//! A waiting put succeeds if enough replicas have acknowledged it, and the get finds either that
+//! put or a newer plain put. The newer put did not depend on the old value, so the waiting put
+//! counts as overwritten. The waiting put cannot resurface, because a majority has voted for the
+//! newer version. In all other cases the put is retried as an update. It is also retried if the
+//! newer version is [from the future](crate::protocol::hlc), because a fast clock may have issued
+//! that version long before the put.
 //!
 //! # Progress
-//! A node takes at most one ballot per key and level for all its gets, and yields to competing
-//! ballots, so the last node to prepare succeeds. The others back off exponentially, and their
-//! plain gets then succeed. Each reader's ballot outvotes all gets for a round trip, so many
-//! readers could livelock; while the ballots keep changing, a node therefore waits longer in a
-//! larger cluster. A shared read outlives its requests' deadlines, or on a slow network each get
-//! would leave another ballot behind.
+//! The shared reads of several nodes may all become updates, and outvote each other. These rules
+//! keep them from doing so forever:
+//!
+//! - A node has only one shared read per key and consistency level.
+//! - Its update gives way to competing ballots, so the last node to prepare succeeds. The other
+//!   nodes back off exponentially, and their plain gets then succeed.
+//! - While the competing ballot keeps changing, a node waits longer in a larger cluster, because
+//!   more nodes can each outvote all gets for a round trip.
+//! - A shared read's task outlives the deadlines of the waiting requests. Otherwise, on a slow
+//!   network, each update could time out after its prepare and leave another ballot behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,28 +72,31 @@ type ReadId = (Key, &'static str);
 #[derive(Debug)]
 struct SharedRead {
     level: Level,
-    /// The request under which its messages are traced.
+    /// The client operation under which traces show the shared read's messages.
     operation: OperationId,
     /// The most recent task.
     task: Option<TaskId>,
-    /// The requests that arrived before the running task started, and so may use its result. Some
+    /// The requests that joined before the running task started, and so may use its result. Some
     /// may have timed out.
-    served: Vec<TaskId>,
-    /// The requests that arrived later, and need the next task.
-    waiting: Vec<TaskId>,
-    /// When the read was first outvoted since its last success or its own last ballot.
+    current_requests: Vec<TaskId>,
+    /// The requests that joined later, and need the next task.
+    next_requests: Vec<TaskId>,
+    /// The start of the current series of outvoted gets. A task that ends with an outcome, or that
+    /// cannot start, begins a new series.
     outvoted_at: Time,
     /// The latest competing ballot, and when it was first seen.
     ballot: Version,
     ballot_seen_at: Time,
     /// How long the last get took.
     round_trip: Duration,
-    /// The number of times its update has yielded since the last success.
+    /// How often the shared read's own update has given way to a competing ballot since the last
+    /// success.
     defeats: u32,
 }
 
 impl SharedRead {
-    /// Returns how long to wait for an update that takes `round_trips`. Each defeat doubles it.
+    /// Returns how long to wait for a competing update that takes `round_trips`. Each defeat
+    /// doubles the wait.
     fn max_wait(&self, round_trips: u64) -> Duration {
         let backoff = 1 << self.defeats.min(MAX_DOUBLINGS);
         (self.round_trip * round_trips).max(MIN_WAIT) * backoff
@@ -87,8 +108,8 @@ impl SharedReads {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Makes an outvoted task wait for its key's shared read. Returns an idle operation that only
-    /// enforces the deadline.
+    /// Makes an outvoted task wait for its key's shared read. Returns the operation that replaces
+    /// the task's get or put: an update that never begins, and only enforces the task's deadline.
     pub(super) fn join(
         &mut self,
         now: &Now,
@@ -102,14 +123,14 @@ impl SharedReads {
         // Join the key's shared read, or begin one.
         let SharedReads { reads, timers } = self;
         if let Some(read) = reads.get_mut(&id) {
-            read.waiting.push(task.id);
+            read.next_requests.push(task.id);
         } else if reads.len() < MAX_SHARED_READS {
             let read = SharedRead {
                 level: task.request.level,
                 operation: task.operation(),
                 task: None,
-                served: Vec::new(),
-                waiting: vec![task.id],
+                current_requests: Vec::new(),
+                next_requests: vec![task.id],
                 outvoted_at: now.monotonic,
                 ballot: Version::ZERO,
                 ballot_seen_at: now.monotonic,
@@ -146,19 +167,20 @@ impl SharedReads {
 
             // The new get serves all requests that are still waiting, and is traced under the
             // oldest.
-            read.served.append(&mut read.waiting);
-            read.served.retain(|task| tasks.contains(*task));
-            if let Some(&first) = read.served.first()
+            read.current_requests.append(&mut read.next_requests);
+            read.current_requests.retain(|task| tasks.contains(*task));
+            if let Some(&first) = read.current_requests.first()
                 && let Some((oldest, _)) = tasks.get(first)
             {
                 read.operation = oldest.operation();
             }
 
+            let (key, _) = id;
             let timeout = (read.round_trip * TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
             let deadline = now.monotonic + timeout;
-            // The waiting gets have already counted as hits or misses.
+            // Only peek at the cache: the waiting gets have already counted as hits or misses.
             let request = ClientRequest {
-                key: id.0,
+                key,
                 op: ClientOp::Get,
                 level: read.level,
                 cache: CacheMode::Peek,
@@ -188,8 +210,8 @@ impl SharedReads {
             read.ballot_seen_at = now.monotonic;
         }
 
-        // A replica has a ballot for one round trip before the accept arrives, so a ballot that
-        // stays for two has been abandoned.
+        // A live coordinator's accept reaches a replica one round trip after its prepare. So if the
+        // same ballot still outvotes gets after two, its coordinator has abandoned it.
         if now.monotonic.since(read.ballot_seen_at) >= read.max_wait(2) {
             return false;
         }
@@ -208,16 +230,16 @@ impl SharedReads {
     }
 
     /// Records the `outcome` of a shared read's `task`, and returns the requests that should
-    /// receive it.
+    /// receive it. Returns none after contention or a timeout: the next task may do better, and the
+    /// requests have their own deadlines.
     pub(super) fn on_outcome(&mut self, now: &Now, task: &Task, outcome: &Outcome) -> Vec<TaskId> {
         let Some(read) = self.reads.get_mut(&read_id(&task.request)) else { return Vec::new() };
-        // The requests have their own deadlines, so they keep waiting if a retry could do better.
         match outcome {
             Outcome::Contended { .. } => read.defeats += 1,
             Outcome::Indeterminate(_) => read.round_trip = now.monotonic.since(task.started),
             _ => {
                 read.defeats = 0;
-                return std::mem::take(&mut read.served);
+                return std::mem::take(&mut read.current_requests);
             }
         }
         Vec::new()
@@ -226,7 +248,7 @@ impl SharedReads {
     /// Returns the requests that were waiting for a shared read's `task`, which could not start.
     pub(super) fn on_refusal(&mut self, task: &Task) -> Vec<TaskId> {
         match self.reads.get_mut(&read_id(&task.request)) {
-            Some(read) => std::mem::take(&mut read.served),
+            Some(read) => std::mem::take(&mut read.current_requests),
             None => Vec::new(),
         }
     }
@@ -237,7 +259,7 @@ impl SharedReads {
         let Some(read) = self.reads.get_mut(&id) else { return };
         read.task = None;
 
-        let mut requests = read.served.iter().chain(&read.waiting);
+        let mut requests = read.current_requests.iter().chain(&read.next_requests);
         if requests.any(|request| tasks.contains(*request)) {
             read.outvoted_at = now.monotonic;
             self.timers.insert((now.monotonic + FIRST_PAUSE, id));
@@ -267,8 +289,10 @@ const MAX_PAUSE: Duration = Duration::from_millis(16);
 const MIN_WAIT: Duration = Duration::from_millis(50);
 /// Caps the backoff at 64 times the initial wait.
 const MAX_DOUBLINGS: u32 = 6;
-/// A get and two attempts of an update take five round trips.
+/// A task's timeout, in round trips. It must cover a get and two attempts of an update, which take
+/// five.
 const TIMEOUT_ROUND_TRIPS: u64 = 8;
-/// Bounds each task's timeout. A replica that refused is not asked again until the next task.
+/// The limits of a task's timeout. A task does not ask a replica again after a refusal, so a long
+/// timeout delays the retry.
 const MIN_TIMEOUT: Duration = Duration::SECOND;
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,6 +1,9 @@
 //! A task is the coordinator's bookkeeping for one [`Operation`]: who gets the result, the current
 //! plan, and the version being written. [`Tasks`] holds the tasks that are waiting for a reply or a
 //! timer.
+//!
+//! The [coordinator](super) shows the states of a task, and defines *plan*, *update*, *outvoted*,
+//! *shared read* and *procedure*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,50 +22,56 @@ use crate::types::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum TaskOwner {
     Client,
-    /// The client of a delete whose read has found a value.
+    /// Like `Client`, for a delete. A delete runs as two tasks, a read and then the write of a
+    /// tombstone. The write has this owner if the read has found a value.
     ClientOfExisting,
-    /// A transaction step. Boxed to keep other tasks small.
+    /// The procedure that runs the task as one of its reads or writes. Boxed to keep other tasks
+    /// small.
     Step(Box<StepId>),
     /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
     SharedRead,
 }
 
-/// Identifies one of a procedure's current steps.
+/// Identifies one of the reads or writes (*steps*) that a procedure is running concurrently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct StepId {
     pub procedure: ProcedureId,
+    /// The step's index among those steps.
     pub number: usize,
 }
 
 /// Identifies a procedure (a transaction or its cleanup) by its purpose. At most one runs per id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProcedureId {
-    /// Commits a client's transaction, or waits for the intent that blocks its request.
+    /// Commits a client's transaction, or waits until an *intent* (another transaction's tentative
+    /// write) no longer blocks the client's request.
     Client(OperationId),
-    /// Resolves the intents of `transaction`, which block other requests.
+    /// Resolves the intents of `transaction`. Blocked requests with the same id share it.
     Unblock {
         transaction: TransactionId,
         /// The first key that was found blocked.
         key: Key,
-        /// Set if the procedure waits before it aborts `transaction`. An older transaction must not
-        /// wait, so it cannot share such a procedure.
+        /// Set if the procedure gives `transaction` time to finish before aborting it. To prevent
+        /// deadlock, an older transaction never waits for a younger one, so it needs a procedure
+        /// without this flag.
         waits_before_abort: bool,
     },
-    /// Sweeps, or finishes a commit's remaining work.
+    /// Cleans up after abandoned transactions, or after a commit that has deferred its clean-up.
     Background,
 }
 
-/// The coordinator's state for one running operation. [`ClientAnswer`] documents the fields that
-/// they share.
+/// The coordinator's state for one running operation. Fields that are copied into the
+/// [`ClientAnswer`] are documented there.
 #[derive(Debug)]
 pub struct Task {
     pub(super) id: TaskId,
+    /// The id of the client's request. One request may run as several tasks.
     operation: OperationId,
     pub(super) owner: TaskOwner,
     pub(super) request: ClientRequest,
     pub(super) started: Time,
     pub(super) is_update: bool,
-    /// Set while a get or a put waits for a shared read.
+    /// Set while an outvoted get or put waits for a shared read. `is_update` is then set too.
     pub(super) is_waiting: bool,
     pub(super) written: Option<Entry>,
     pub(super) existed: bool,
@@ -70,13 +79,14 @@ pub struct Task {
     pub(super) planned: PlanSummary,
     pub(super) confirmed: NodeList,
     pub(super) hinted: NodeList,
-    /// Incremented for each new version, and whenever a replan discards the replies so far. Replies
-    /// to earlier attempts are ignored.
+    /// Incremented whenever the replies so far stop counting, such as for a new version or ballot.
+    /// Each reply names its attempt, and replies to earlier attempts are ignored.
     pub(super) attempt: u8,
     pub(super) sent: SentRequests,
     /// True if the last plan was made during a ring change.
     pub(super) is_in_ring_change: bool,
     pub(super) is_answered: bool,
+    /// The time of the task's timer in [`Tasks`]; [`Time::NEVER`] if it has none.
     wake_at: Time,
 }
 
@@ -156,6 +166,7 @@ impl Task {
         self.sent.next_attempt();
     }
 
+    /// Builds the response for the task's owner.
     pub(super) fn answer(
         &self,
         outcome: Result<Outcome, Unavailable>,
@@ -189,7 +200,8 @@ impl Task {
         expires: Option<Time>,
         above: Version,
     ) -> Entry {
-        // The clock may not have seen the key's local version, because streamed entries bypass it.
+        // The local replica may have got the key from a stream, which does not advance the node's
+        // clock. So show the clock that version first.
         let store = local.replica.store();
         if let Ok(lookup) = store.version(store.epoch(), self.key())
             && let Some(local_version) = lookup.found
@@ -203,7 +215,7 @@ impl Task {
         entry
     }
 
-    /// Records the entry that the task is about to send.
+    /// Remembers the entry that the task is about to send, and reports it to observers.
     pub(super) fn note_entry(&mut self, local: &mut Local, entry: Entry) {
         if local.is_observed {
             let operation = match self.owner {
@@ -221,12 +233,13 @@ impl Task {
         self.written = Some(entry);
     }
 
-    /// Continues an operation under this node's topology.
+    /// Moves the operation to this node's current topology, after the epoch has changed.
     pub(super) fn replan(&mut self, local: &mut Local, operation: &mut Operation) {
         let topology = local.replica.topology();
         if self.is_update {
-            // The update's next attempt will use the new plan.
+            // An update needs no plan here, because `prepare` makes one for each ballot.
             self.planned.epoch = topology.epoch();
+            // An outvoted put must not count the acknowledgements of the old epoch.
             if self.is_waiting {
                 self.next_attempt();
             }
@@ -237,8 +250,8 @@ impl Task {
         let token = self.key().token();
         let level = self.request.level;
 
-        // Outside a ring change, a new epoch may mean that a replica was restored and has lost what
-        // it acknowledged.
+        // The replies so far can count only if a ring change has caused the new epoch. Any other
+        // new epoch may mean that a replica was restored, after losing writes that it acknowledged.
         let may_keep_answers = self.is_in_ring_change || topology.stage().is_some();
         self.is_in_ring_change = topology.stage().is_some();
 
@@ -257,7 +270,7 @@ impl Task {
         local.emit(NodeEvent::Replanned(topology.epoch()));
     }
 
-    /// Starts an update attempt in the current epoch, with a ballot greater than `above`.
+    /// Starts the Paxos prepare phase of an update, with a new ballot greater than `above`.
     pub(super) fn prepare(
         &mut self,
         now: &Now,
@@ -265,7 +278,8 @@ impl Task {
         operation: &mut Operation,
         above: Version,
     ) {
-        // A ballot below the local replica's would only waste a round trip.
+        // Start above all that the local replica knows of the key, because a lower ballot would
+        // only waste a round trip.
         let store = local.replica.store();
         let local_version = match store.version(store.epoch(), self.key()) {
             Ok(lookup) => lookup.found.unwrap_or(Version::ZERO),
@@ -292,8 +306,9 @@ impl Task {
         plan
     }
 
-    /// Replans a waiting task. Discards acknowledgements from another epoch, because a replica may
-    /// have been restored since.
+    /// Like [`Task::majority_plan`], for a task that begins or ends its wait for a shared read.
+    /// Discards the acknowledgements if the epoch has changed, because a replica may have lost the
+    /// write and been restored since.
     pub(super) fn current_plan(&mut self, local: &Local) -> WritePlan {
         if self.planned.epoch != local.replica.topology_epoch() {
             self.next_attempt();
@@ -302,7 +317,8 @@ impl Task {
     }
 }
 
-/// Boxed, because a map moves its entries and an operation takes about a kilobyte.
+/// A task with its operation. Both are boxed, because a map moves its entries and an operation
+/// takes about a kilobyte.
 pub(super) type RunningTask = (Box<Task>, Box<Operation>);
 
 /// The running tasks and their timers. A task has at most one timer, at its `wake_at`.
@@ -372,7 +388,8 @@ impl Tasks {
         // Wake at least a microsecond from now, so that virtual time advances.
         let wake_at = wake_at.max(now.monotonic + Duration::from_micros(1));
         // A timer that is already due stays: a reply in the same microsecond must not postpone it.
-        if task.wake_at > now.monotonic && task.wake_at != wake_at {
+        let is_due = task.wake_at <= now.monotonic;
+        if !is_due && task.wake_at != wake_at {
             self.timers.remove(&(task.wake_at, task.id));
             self.timers.insert((wake_at, task.id));
             task.wake_at = wake_at;
@@ -380,12 +397,12 @@ impl Tasks {
         self.slots.insert(task.id, Some((task, operation)));
     }
 
-    /// Starts an update that has reached the front of its queue.
+    /// Starts an update that has reached the front of its key's queue.
     pub(super) fn begin_update(&mut self, now: &Now, id: TaskId) {
         let Some(Some((task, operation))) = self.slots.get_mut(&id) else { return };
         operation.begin();
-        // Use a timer. A direct call would recurse through the whole queue if every update in it
-        // had timed out.
+        // Drive the update from a timer, not directly. An update that has timed out ends at once
+        // and begins the next one, so direct calls could recurse through the whole queue.
         self.timers.remove(&(task.wake_at, task.id));
         task.wake_at = task.wake_at.min(now.monotonic + Duration::from_micros(1));
         self.timers.insert((task.wake_at, task.id));

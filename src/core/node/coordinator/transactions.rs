@@ -1,14 +1,17 @@
-//! Schedules transaction [procedures](crate::protocol::transaction). The coordinator runs each step
-//! as a task.
+//! Schedules the *procedures* that run [transactions](crate::protocol::transaction) and clean up
+//! after them. A procedure is a coroutine that asks for *steps*, operations on single keys. The
+//! coordinator runs each step as a task.
 //!
-//! A procedure either serves a client or cleans up. Cleanup has no deadline, and yields to
-//! competing updates:
+//! A transaction leaves an *intent*, a tentative write, on each key that it writes, and keeps its
+//! state in a hidden *record*. There are three kinds of procedure (see [`ProcedureId`]):
 //!
-//! - *Unblocking* removes an intent that blocks requests. They share one procedure, and wait until
-//!   their deadlines.
-//! - Background cleanup finishes a commit's remaining work, or *sweeps*: it resolves transactions
-//!   whose intents or records have sat unchanged in the local store. One background procedure runs
-//!   at a time.
+//! - `Client` commits a client's transaction, or holds back a request that has found an intent.
+//! - `Unblock` resolves such an intent. All procedures that the intent blocks share one `Unblock`,
+//!   and each waits for it until its own deadline.
+//! - `Background` finishes a commit's remaining work, or *sweeps*: it resolves transactions whose
+//!   intents or records have sat unchanged in the local store. Only one runs at a time.
+//!
+//! The last two are *cleanup*. They have no deadline, and their steps yield to competing updates.
 //!
 //! A procedure waits in one of three states, chosen by the [`Demand`] that it makes when resumed:
 //!
@@ -44,8 +47,9 @@ pub(super) struct Procedures {
     running: BTreeMap<ProcedureId, RunningProcedure>,
     /// When to resume each procedure that is not waiting for a step.
     timers: BTreeSet<(Time, ProcedureId)>,
-    /// Queued background work. The latest sweep runs first, then post-commit cleanup.
+    /// The latest sweep, until it starts. It goes before `deferred`.
     next_sweep: Option<Procedure<Conclusion>>,
+    /// The cleanups that commits have left to the background.
     deferred: VecDeque<Procedure<Conclusion>>,
     /// When the next sweep is due; `None` while the store has no intents or transaction records.
     sweep_at: Option<Time>,
@@ -59,26 +63,26 @@ struct RunningProcedure {
     /// The request under which its steps are traced.
     operation: OperationId,
     /// The request to retry once the procedure succeeds.
-    blocked: Option<ClientRequest>,
+    blocked_request: Option<ClientRequest>,
     level: Level,
     /// No step starts after this monotonic time.
     deadline: Time,
     step_timeout: Duration,
     /// The results of the current steps, by step number.
     results: BTreeMap<usize, StepResult>,
-    /// The tasks that run the current steps.
+    /// The task of each current step, or `None` if the step has not started.
     tasks: Vec<Option<TaskId>>,
-    /// The procedure that this one is waiting for.
+    /// The `Unblock` procedure that this one is waiting for.
     awaited: Option<ProcedureId>,
 }
 
 impl RunningProcedure {
-    /// Returns a procedure without a client.
+    /// Returns a procedure with the settings of cleanup, which has no client.
     fn new(procedure: Procedure<Conclusion>, operation: OperationId) -> RunningProcedure {
         RunningProcedure {
             procedure,
             operation,
-            blocked: None,
+            blocked_request: None,
             level: Level::Quorum,
             deadline: Time::NEVER,
             step_timeout: SWEEP_EVERY,
@@ -92,7 +96,8 @@ impl RunningProcedure {
 /// What the coordinator must do after resuming a procedure.
 pub(super) enum Next {
     Nothing,
-    /// Start one task per step.
+    /// Start one task per step. A step with a [`Goal`] runs as an update with that goal, instead
+    /// of the request's `op`.
     Steps(OperationId, Vec<(ClientRequest, Option<Goal>)>),
     /// Restart this request, which is no longer blocked by an intent.
     Retry(OperationId, ClientRequest),
@@ -132,7 +137,8 @@ impl Procedures {
         self.add_client(local, operation, procedure, request, None);
     }
 
-    /// Resolves the intent of `transaction` that blocks `request`, then retries the request.
+    /// Holds back `request`, which has found an intent of `transaction`. Adds a procedure that
+    /// waits until the intent is resolved, and then ends with [`Next::Retry`].
     pub(super) fn unblock(
         &mut self,
         now: &Now,
@@ -142,8 +148,8 @@ impl Procedures {
         transaction: TransactionId,
     ) {
         local.emit(NodeEvent::Blocked(operation));
-        // Never zero: being close to its deadline does not entitle a request to abort the
-        // transaction.
+        // A `max_wait` of zero would abort the transaction at once. A request must not do that just
+        // because it is close to its deadline.
         let max_wait =
             max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
         let procedure =
@@ -159,10 +165,10 @@ impl Procedures {
         operation: OperationId,
         procedure: Procedure<Conclusion>,
         request: &ClientRequest,
-        blocked: Option<ClientRequest>,
+        blocked_request: Option<ClientRequest>,
     ) {
         let running = RunningProcedure {
-            blocked,
+            blocked_request,
             level: request.level.or_quorum(local.replica.topology().record().replicas),
             deadline: request.deadline,
             step_timeout: Duration::MAX,
@@ -197,7 +203,10 @@ impl Procedures {
     }
 
     /// Runs a procedure until it has to wait. Past its deadline every step fails immediately, so
-    /// the procedure ends. `timeout_error` is the result of [`Self::wait_failure`].
+    /// the procedure ends.
+    ///
+    /// `timeout_error` comes from [`Self::wait_failure`]. It is set if the procedure was blocked,
+    /// and its deadline has come before the intent was resolved.
     pub(super) fn resume(
         &mut self,
         now: &Now,
@@ -218,9 +227,11 @@ impl Procedures {
 
         let is_late = now.monotonic >= running.deadline;
         loop {
-            // An intent at or below the last clear would count as deleted.
-            let above = local.replica.topology().record().cleared_before;
-            let clocks = Clocks { now: now.wall, version: local.clock.next_above(now.wall, above) };
+            // The procedure gets a fresh version. It must be above that of the last `clear --data`,
+            // or the procedure's intents would count as deleted.
+            let cleared_before = local.replica.topology().record().cleared_before;
+            let version = local.clock.next_above(now.wall, cleared_before);
+            let clocks = Clocks { now: now.wall, version };
             match running.procedure.resume(clocks, std::mem::take(&mut results)) {
                 // Past the deadline, fail the steps without running them, and skip pauses.
                 Demand::Run(_, steps) if is_late => {
@@ -244,19 +255,22 @@ impl Procedures {
                 }
                 Demand::Defer(clean_up) if self.deferred.len() < MAX_DEFERRED => {
                     self.deferred.push_back(clean_up);
-                    self.start_deferred(now);
+                    self.start_background(now);
                 }
                 // The queue is full. A sweep does this work later.
                 Demand::Defer(_) => {}
                 Demand::Done(conclusion) => {
-                    return self.conclude(now, local, &id, running.blocked, conclusion);
+                    return self.conclude(now, local, &id, running.blocked_request, conclusion);
                 }
             }
         }
     }
 
     /// Returns the timeout error for a procedure that is still waiting for an intent to be
-    /// resolved. The error names the replicas that are stalling the cleanup, if any.
+    /// resolved, and `None` for any other procedure.
+    ///
+    /// The error names the replicas that are stalling the cleanup, if any. `stall_of` returns the
+    /// key and the missing replicas of a task that is stalled.
     pub(super) fn wait_failure<'a>(
         &self,
         id: &ProcedureId,
@@ -318,20 +332,20 @@ impl Procedures {
         now: &Now,
         local: &mut Local,
         id: &ProcedureId,
-        blocked: Option<ClientRequest>,
+        blocked_request: Option<ClientRequest>,
         conclusion: Conclusion,
     ) -> Next {
         match id {
             ProcedureId::Client(operation) => {
-                if let Some(request) = blocked
+                if let Some(request) = blocked_request
                     && conclusion.is_ok()
                 {
                     return Next::Retry(*operation, request);
                 }
                 local.output(NodeOutput::Conclusion(*operation, Box::new(conclusion)));
             }
-            ProcedureId::Unblock { .. } => self.release(now, id, &conclusion),
-            ProcedureId::Background => self.start_deferred(now),
+            ProcedureId::Unblock { .. } => self.resume_waiters(now, id, &conclusion),
+            ProcedureId::Background => self.start_background(now),
         }
         Next::Nothing
     }
@@ -343,8 +357,9 @@ impl Procedures {
         }
     }
 
-    /// Resolves the transactions whose entries are unchanged since the last sweep. If a transaction
-    /// has finished and only this node missed it, the same steps bring the node up to date.
+    /// Queues a sweep of the transactions whose intents or records are unchanged since the last
+    /// sweep. Such a transaction may be abandoned. Or it has finished and only this node missed the
+    /// cleanup, in which case the same steps bring the node up to date.
     pub(super) fn sweep_if_due(&mut self, now: &Now, local: &Local) {
         let is_due = self.sweep_at.is_some_and(|at| at <= now.monotonic);
         if !is_due {
@@ -373,17 +388,17 @@ impl Procedures {
         } else {
             Some(Procedure::sweep(transactions, window))
         };
-        self.start_deferred(now);
+        self.start_background(now);
     }
 
-    /// Resumes a procedure from a timer, because the caller is in the middle of a task or another
-    /// procedure.
+    /// Sets a timer that resumes a procedure in a microsecond. The caller cannot resume it
+    /// directly, because the caller is in the middle of a task or another procedure.
     fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
         self.timers.insert((now.monotonic + Duration::from_micros(1), id));
     }
 
-    /// Starts the next procedure in the background, unless one is running.
-    fn start_deferred(&mut self, now: &Now) {
+    /// Starts the next queued background procedure, unless one is running.
+    fn start_background(&mut self, now: &Now) {
         if self.running.contains_key(&ProcedureId::Background) {
             return;
         }
@@ -411,6 +426,8 @@ impl Procedures {
 
         // The first procedure that the intent blocks starts the cleanup, and the others share it.
         if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
+            // The cleanup outlives this procedure. Its steps get the time that this procedure has
+            // left, but at least the usual timeout.
             let step_timeout = running.deadline.since(now.monotonic).max(SWEEP_EVERY);
             let unblock = RunningProcedure::new(Procedure::unblock(blocker), running.operation);
             self.running.insert(shared.clone(), RunningProcedure { step_timeout, ..unblock });
@@ -423,7 +440,7 @@ impl Procedures {
     }
 
     /// Resumes the procedures that were waiting for `ended`.
-    fn release(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
+    fn resume_waiters(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
         let mut released = Vec::new();
         for (id, running) in &mut self.running {
             if running.awaited.as_ref() == Some(ended) {

@@ -1,8 +1,8 @@
 //! Runs the updates of each key one at a time.
 //!
 //! An update is a read-modify-write, decided by a round of Paxos. Concurrent updates of a key would
-//! outvote each other. The queue only helps progress: safety cannot depend on it, because each
-//! coordinator has its own.
+//! *outvote* each other: a higher ballot makes the round with the lower one fail. The queue only
+//! helps progress: safety cannot depend on it, because each coordinator has its own queue.
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
@@ -21,7 +21,7 @@ pub(super) struct UpdateQueues {
 
 impl UpdateQueues {
     /// Queues `task` as an update and returns its operation, which begins at once if the queue was
-    /// empty.
+    /// empty. The replicas in `absent` are believed dead.
     pub(super) fn enqueue(
         &mut self,
         task: &mut Task,
@@ -32,6 +32,7 @@ impl UpdateQueues {
         task.is_update = true;
         let mut operation =
             Operation::update(plan, task.key().clone(), goal, absent, task.request.deadline);
+        // Background work gives up instead of backing off when it competes with another update.
         if task.is_clean_up() {
             operation.give_way();
         }
@@ -43,7 +44,8 @@ impl UpdateQueues {
         operation
     }
 
-    /// Converts an outvoted put or shared read into an update.
+    /// Restarts a put or a [shared read](super::shared_reads) as an update, after another update's
+    /// ballot has outvoted it.
     pub(super) fn continue_as_update(
         &mut self,
         local: &Local,
@@ -66,7 +68,7 @@ impl UpdateQueues {
         if next.is_none() {
             queue.remove();
         }
-        // If the update timed out while it was queued, the first one is still running.
+        // If `task` timed out while it was queued, the update at the front is still running.
         if was_running { next } else { None }
     }
 

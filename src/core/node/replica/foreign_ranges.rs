@@ -1,23 +1,27 @@
-//! Decides what happens to data outside a node's ranges when the topology changes.
+//! Decides what happens to *foreign data* when a node adopts a new topology. Data is foreign if the
+//! node is not a replica of its range.
 //!
-//! If a ring change aborts, the node drops the ranges that it would have gained, because their
-//! owners still have the data. But a node that has missed changes, or already holds foreign data,
-//! may have the only copy. That node drops nothing, and reports its foreign data to the leader.
+//! In the early [stages](Stage) of a ring change, a node receives copies of the ranges that it is
+//! to gain. If the change aborts, the node drops those copies, because the old replicas still have
+//! the data.
+//!
+//! Other foreign data may be the only copy, for example on a node that was down while its ranges
+//! moved away. The node keeps such data, and reports it to the leader.
 
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
-/// Returns the ranges, ascending, that a node without foreign data drops when it goes from
-/// `previous` to `next`.
+/// Returns the ranges, ascending, that `node` was to gain in the change of `previous`, if `next`
+/// shows that this change has aborted. The node drops them, unless it has other foreign data.
 pub(super) fn dropped_ranges(
     node: NodeId,
     previous: &Topology,
     next: &Topology,
 ) -> Vec<TokenRange> {
-    let was_copying = matches!(previous.stage(), Some(Stage::Fencing | Stage::Copying));
-    let is_aborted =
-        was_copying && next.stage().is_none() && previous.record().members == next.record().members;
+    let could_abort = matches!(previous.stage(), Some(Stage::Fencing | Stage::Copying));
+    let has_ended = next.stage().is_none();
+    let is_aborted = could_abort && has_ended && previous.record().members == next.record().members;
     if !is_aborted {
         return Vec::new();
     }
@@ -29,15 +33,19 @@ pub(super) fn dropped_ranges(
     gains.map(|moved| moved.range).collect()
 }
 
-/// Returns `true` if a node that goes from `previous` to `next` may have foreign data: a change
-/// has completed in between, or the running change did not start from `previous`. A node that was
-/// in no ring yet has missed nothing.
-pub(super) fn has_missed(previous: &Topology, next: &Topology) -> bool {
+/// Returns `true` if going from `previous` to `next` may leave a node with foreign data. The node
+/// may have missed any number of topologies in between.
+pub(super) fn may_leave_foreign_data(previous: &Topology, next: &Topology) -> bool {
+    // A node that knew no ring yet has no ranges to lose.
     if previous.record().members.is_empty() {
         return false;
     }
     match next.stage() {
+        // A change is running. If the node has missed the topology from which it started, an
+        // earlier change may have taken ranges away.
         Some(_) => previous.epoch().next() < next.first_epoch(),
+        // No change is running. The node may hold data for any ring of `previous`, so each of those
+        // rings must equal the present one, or some ranges may be foreign now.
         None => rings(previous).any(|ring| !ring.is_empty() && ring != next.record().members),
     }
 }

@@ -1,9 +1,18 @@
-//! Serves the leader's requests during a ring change or repair: sending pages, receiving them, and
-//! comparing replicas.
+//! Serves the leader's requests during a ring change or repair. The leader moves entries from a
+//! *donor* replica to a *receiver*, one *page* of keys at a time, in one of two ways:
 //!
-//! The leader's epoch must equal the replica's, so no request outlives its topology. A range's
-//! *floor* is the version up to which tombstones may have been purged: a version at or below it
-//! that the replica lacks counts as deleted.
+//! ```text
+//! copy all:      Page (donor) -> Absorb (receiver)
+//! fill the gaps: Page of versions (donor) -> Confirm (receiver) -> Entries (donor) -> Absorb
+//! ```
+//!
+//! After the last page, `Sync` makes the receiver fsync. [`Request`] describes each request. Its
+//! epoch must equal the replica's, so no request outlives its topology.
+//!
+//! A range's *floor* is the version up to which tombstones may have been purged: if the replica
+//! lacks a key, its versions up to the floor count as deleted. The range's *promise* is the version
+//! up to which the replica refuses puts. A receiver adopts the donor's promises with the first
+//! page, but the floors only at `Sync`, when it has all the entries.
 
 use super::{Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
@@ -12,14 +21,14 @@ use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
-    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch again for
-    /// each key.
+    /// Serves the leader's requests, except those for [`Replica::absorb`] and [`Replica::confirm`].
     pub(super) fn transfer(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let epoch = request.epoch();
         check_epoch(epoch, self.topology_epoch())?;
 
-        // A replica that has lost data cannot serve full pages, and earlier comparisons with it no
-        // longer hold.
+        // A replica that has lost data cannot be copied from, because its pages may have gaps. It
+        // also refuses the steps that raise a floor: they rely on the leader's comparison of the
+        // replicas, which the loss may have made untrue.
         let needs_intact_data = matches!(
             request,
             Request::Page { values: true, .. }
@@ -36,8 +45,8 @@ impl Replica {
             }
             Request::Entries { keys, .. } => self.entries(keys),
             Request::Floors { ranges, .. } => Ok(self.floors(ranges)),
-            // Fsync first, or an entry that is counted and then lost in a crash would appear to be
-            // on all replicas.
+            // The reply waits for an fsync. Otherwise a crash could lose an entry that the digest
+            // includes, while the leader believes that this replica has the entry.
             Request::Digest { groups, .. } => {
                 Ok(Staged::synced(Reply::Digests { digests: self.store.digests(groups, now), now }))
             }
@@ -66,8 +75,8 @@ impl Replica {
                 store.raise_floor(epoch, ranges, *version)?;
             }
             Request::Sync { floors, .. } => {
-                // A floor declares missing keys deleted, so no page may have been lost. The node
-                // has already checked that it has not restarted since receiving them.
+                // A floor declares missing keys deleted, so the replica must still have every page.
+                // A restart could lose pages, but the node has checked that there was none.
                 for RangeFloor { range, floor, .. } in floors {
                     store.raise_floor(epoch, &[*range], *floor)?;
                 }
@@ -105,16 +114,18 @@ impl Replica {
         Ok(Staged::after(None, Reply::Page { entries, more, floors }))
     }
 
+    /// Returns the entries of `keys`, as many as fit into a page.
     fn entries(&self, keys: &[Key]) -> Result<Staged, Refusal> {
         let (entries, more) = self.store.entries_of(keys, self.limits.page_bytes)?;
         Ok(Staged::after(None, Reply::Page { entries, more, floors: Vec::new() }))
     }
 
+    /// Returns the floors and promises of `ranges`, as a page without entries.
     fn floors(&self, ranges: &[TokenRange]) -> Staged {
         let mut floors = self.store.floors(ranges);
         if !self.has_valid_floors() {
-            // The promise is at least as high as the floor. It refuses old writes, but declares no
-            // key deleted.
+            // A missing key may be lost rather than deleted, so send only the promises. They are at
+            // least as high as the floors, so the receiver still refuses old writes.
             for range in &mut floors {
                 range.floor = Version::ZERO;
             }
@@ -122,13 +133,14 @@ impl Replica {
         Staged::after(None, Reply::Page { entries: Vec::new(), more: false, floors })
     }
 
-    /// Returns true if the replica has every entry that its floors cover. Those were fsynced, so
-    /// they survive a power loss.
+    /// Returns true if the replica's floors still prove that a missing key was deleted. They do
+    /// after a power loss too, because the entries at or below a floor were fsynced.
     fn has_valid_floors(&self) -> bool {
         !self.is_recovering() || self.store.has_lost_only_unsynced()
     }
 
-    /// Stores a page of entries from another replica, after the floors of their ranges.
+    /// Adopts the donor's promises in `floors`, then stores a page of the donor's entries. Only the
+    /// first page comes with `floors`.
     pub(super) fn absorb(
         &self,
         epoch: Epoch,
@@ -136,18 +148,20 @@ impl Replica {
         page: &[(Key, Entry)],
     ) -> Result<Staged, Refusal> {
         check_epoch(epoch, self.topology_epoch())?;
-        if self.topology.load().stage().is_some() {
+        let is_ring_changing = self.topology.load().stage().is_some();
+        if is_ring_changing {
+            // Besides promising, this drops the replica's entries that the donor's floors cover.
             self.store.inherit(epoch, floors)?;
         } else {
-            // A node that is being restored keeps its entries, because the donor may die before it
-            // has sent them again. The restore drops the deleted ones separately.
+            // This node is being restored. It keeps its entries, because the donor may die before
+            // it has sent them again. The restore drops the deleted entries in a separate step.
             for floor in floors {
                 self.store.promise(epoch, &[floor.range], floor.promised)?;
             }
         }
 
-        // Store the entries. The reply counts those that were applied, the user values that
-        // arrived, and the fresh ones among them, whose keys are new to this replica.
+        // Store the entries, and count them for the reply: an entry is `applied` if it changes the
+        // store, a user's value has `arrived` either way, and is `fresh` if its key is new here.
         let mut applied = 0;
         let mut arrived = 0;
         let mut bytes = 0;
@@ -156,6 +170,7 @@ impl Replica {
         let mut last_position = None;
         for (key, entry) in page {
             self.check_replica(epoch, key)?;
+            // A value from before the last `clear --data` is stored as a tombstone.
             let tombstone = self.as_cleared(entry);
             let entry = tombstone.as_ref().unwrap_or(entry);
             let (position, is_fresh) = match self.store.absorb(epoch, key, entry) {
@@ -163,8 +178,8 @@ impl Replica {
                     applied += 1;
                     (Some(position), !known)
                 }
-                // The entry that supersedes it may not be committed yet. The reply waits for that
-                // one too.
+                // The store has this version or a newer one. If that is not committed yet, the
+                // reply waits for it too.
                 Ok(PutResult::Superseded { staged, .. }) => (staged, false),
                 // The donor missed this key's deletion, and the tombstone has since been purged
                 // here.
@@ -173,7 +188,8 @@ impl Replica {
             };
             last_position = last_position.max(position);
 
-            // An expired value counts too, because clocks disagree about expiry.
+            // Tombstones and internal keys (ballots, transaction records) are not user values. An
+            // expired value counts as one, because clocks disagree about expiry.
             let Some(value) = &entry.value else { continue };
             if key.is_hidden() {
                 continue;
@@ -188,6 +204,7 @@ impl Replica {
         }
 
         let reply = Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied };
+        // New promises are fsynced. Entries follow the sync policy until the leader sends `Sync`.
         if floors.is_empty() {
             Ok(Staged::after(last_position, reply))
         } else {
@@ -196,7 +213,7 @@ impl Replica {
     }
 
     /// Compares another replica's `versions` with the store. The reply lists the keys that this
-    /// replica lacks, and those that its floors prove deleted.
+    /// replica lacks or has in an older version, and the keys that its floors prove deleted.
     pub(super) fn confirm(
         &self,
         epoch: Epoch,
@@ -212,6 +229,7 @@ impl Replica {
                 self.store.lacks(epoch, key, *version)?;
             // An entry that the reply confirms may not be committed yet, so the reply waits for it.
             last_position = last_position.max(staged);
+            // `floor` is zero if the store has the key.
             if is_missing {
                 keys.push(key.clone());
             } else if *version <= floor && has_valid_floors {

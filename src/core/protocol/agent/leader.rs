@@ -10,20 +10,26 @@
 //!    +-----------deposed------------+----deposed: ChangeAbandoned-----+
 //! ```
 //!
-//! The change proposes each topology to the voters and waits for the commit, so its progress
-//! survives the leader. The next leader either resumes the committed stage, or finds a complete
-//! ring, old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the
-//! next leader learns from gossip that it is still needed.
+//! `lead` or `start_due_task` begins a change. `drive` then carries out its steps until it has to
+//! wait, and runs again after a reply (`on_answer`), a timer (`on_change_time`) or a commit
+//! (`follow_election`).
 //!
-//! A change pins each node to the [run](crate::protocol#terms) that first replied. A restart can
-//! lose unsynced pages, which the new run must not confirm. So a new run refuses, and the change
-//! repeats its stage.
+//! A join or removal goes through [stages](crate::ring::topology::Stage), each with a topology of
+//! its own. The change *publishes* each topology: the leader proposes it to the voters, and waits
+//! for the commit. So the next leader either resumes the committed stage, or finds a complete ring,
+//! old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the next
+//! leader learns from gossip that it is still needed.
 //!
-//! A leader that removes itself stops leading once that is committed. It still announces the new
-//! ring, which needs no agreement.
+//! A node that restarts during a change may lose data that it has received and not yet synced. So
+//! once a node has replied, the requests to it name that [run](crate::protocol#terms) of its
+//! process. A later run refuses them, and the change repeats its stage.
 //!
-//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After each
-//! task it backs off until the result has spread, or until an unresponsive node may be back.
+//! A leader that removes itself stops leading once the removal is committed. It still announces the
+//! new ring, which needs no agreement.
+//!
+//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After a task
+//! the leader *backs off*: it does not repeat the task for [`BACKOFF`]. Meanwhile the result can
+//! spread, or an unresponsive node can come back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +59,8 @@ pub struct ChangeId {
 pub(crate) struct ChangeRequest {
     /// The receiver.
     pub to: NodeId,
-    /// The only run of the receiver that may serve it; `None` until one has answered the change.
+    /// The only run of `to` that may serve the request. `None` allows any run, because `to` has not
+    /// answered this change yet.
     pub receiver: Option<RunId>,
     /// The change that sends it.
     pub change: ChangeId,
@@ -138,7 +145,7 @@ impl Agent {
             return;
         }
 
-        // A restart may have lost pages that were not synced, so the reply from a new run must not
+        // A restart may have lost data that was not synced, so the reply from a new run must not
         // continue the stage.
         let earlier_run = active.runs.insert(from, run);
         let has_restarted = earlier_run.is_some_and(|earlier_run| earlier_run != run);
@@ -165,7 +172,8 @@ impl Agent {
         }
     }
 
-    /// Records the latency of a client request that this node coordinates.
+    /// Records the latency of a client request that this node coordinates. The running change slows
+    /// down when clients have to wait.
     #[inline]
     pub(crate) fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         if let Some(active) = &mut self.active {
@@ -193,9 +201,9 @@ impl Agent {
             }
         }
 
-        // A leader that has left the ring is about to stop. A member that it restored would be left
-        // without any voter, whereas an unrestored member regains its vote when it is started
-        // alone.
+        // A leader that has left the ring restores no member, because it is about to stop. The
+        // restored member would be left without any voter, whereas an unrestored member regains its
+        // vote when it is started alone.
         let is_member = record.members.iter().any(|member| member.id == self.me);
         if is_member {
             for node in live_members {
@@ -207,7 +215,7 @@ impl Agent {
             }
         }
 
-        // Voters come last, because a restore gives a voter its vote back.
+        // Replace voters last, because a restore may give a voter its lost vote back.
         let next_voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node));
         if next_voters.is_some() && !self.is_backing_off(LeaderTask::ReplaceVoters, now) {
             return Some(LeaderTask::ReplaceVoters);
@@ -238,8 +246,8 @@ impl Agent {
 
     /// Starts the next task, if this node leads and is idle.
     pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
-        let is_leading = self.election.is_ready_to_propose()
-            && self.ready_term == Some(self.election.hard_state().term);
+        let has_taken_over = self.ready_term == Some(self.election.hard_state().term);
+        let is_leading = self.election.is_ready_to_propose() && has_taken_over;
         if !is_leading || self.active.is_some() {
             return;
         }
@@ -301,8 +309,8 @@ impl Agent {
                 *proposed = None;
             }
 
-            // Announcing a committed ring needs no agreement, so a leader that has removed itself
-            // may still do that.
+            // A deposed leader abandons its change, unless the final ring is committed and only has
+            // to be announced. That is the case for a leader that has removed itself.
             let is_committed = proposed.is_none()
                 && machine.topology().epoch() == self.election.committed().epoch();
             let may_outlive_leadership = is_committed && machine.only_announces();
@@ -339,6 +347,7 @@ impl Agent {
         }
     }
 
+    /// Makes `machine` the running change. `task` is set if the leader starts it on its own.
     fn begin(
         &mut self,
         now: Time,
@@ -359,7 +368,7 @@ impl Agent {
         self.drive(now, out);
     }
 
-    /// Polls the change until it waits.
+    /// Carries out the steps of the running change, until it has to wait or no change is running.
     fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
         while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active
         {
@@ -370,8 +379,8 @@ impl Agent {
                     let receiver = runs.get(&to).copied();
                     out.requests.push(ChangeRequest { to, receiver, change: *change, id, request });
                 }
-                // The epoch alone proves nothing: another leader may have committed another
-                // topology under it.
+                // This topology is committed already. Compare all of it, because another leader may
+                // have committed a different topology with the same epoch.
                 ChangeStep::Publish(topology)
                     if topology.record() == self.election.committed().record() =>
                 {
@@ -407,8 +416,8 @@ impl Agent {
         }
     }
 
-    /// Ends the change. After a task the next one starts; after an operator's change, the operator
-    /// may go first.
+    /// Ends the running change. After a task, the next due task starts at once. After any other
+    /// change it does not, so that the operator's next command can go first.
     fn end(&mut self, now: Time, ended: ChangeOutcome, out: &mut AgentOutbox) {
         let Some(ActiveChange { id: change, task, machine, .. }) = self.active.take() else {
             return;
@@ -440,8 +449,8 @@ impl Agent {
         }
     }
 
-    /// Returns the incarnation of the node that `task` serves. A restart of that node ends the
-    /// task's back-off.
+    /// Returns the gossiped incarnation of the node that `task` serves, or 0 if it serves none. A
+    /// restart raises the incarnation, which ends the task's back-off.
     fn incarnation_of(&self, task: LeaderTask) -> u64 {
         match task {
             LeaderTask::ReplaceVoters | LeaderTask::Repair => 0,
@@ -452,8 +461,8 @@ impl Agent {
     }
 }
 
-/// Returns the replicas that are down and block the restore of `node`. Empty if each of its ranges
-/// has enough healthy replicas.
+/// Returns the nodes that the restore of `node` waits for: the down replicas of its ranges. Empty
+/// if each of its ranges has enough healthy replicas to copy from.
 pub fn awaited_by(
     topology: &Topology,
     node: NodeId,
@@ -480,7 +489,8 @@ pub fn awaited_by(
         }
 
         // It takes N - W + 1 healthy replicas to overlap every write quorum.
-        if healthy_owners <= owners.len() - Level::Quorum.need(owners.len()) {
+        let needed = owners.len() - Level::Quorum.need(owners.len()) + 1;
+        if healthy_owners < needed {
             lacks_donors = true;
         }
     }

@@ -9,7 +9,7 @@ use crate::protocol::quorum::Tally;
 use crate::ring::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
 use crate::types::{Epoch, Level, NodeId};
 
-/// The WAL record that marks a lost hard state.
+/// Written to the WAL in place of a hard state, if the node has [lost its vote](super#a-lost-vote).
 pub const LOST_VOTE: &[u8] = &[];
 
 /// A voter's durable state, fsynced before any message that depends on it, whatever the sync
@@ -31,11 +31,13 @@ pub struct AcceptedTopology {
     /// The term in which it was proposed.
     pub term: u64,
     pub topology: Arc<Topology>,
-    /// The voters of the previous topology, if they differ. Their majority is needed too.
+    /// The voters of the previous topology if this one changes the voters, and else empty. A commit
+    /// needs a majority of both sets.
     pub former: Vec<NodeId>,
 }
 
 impl AcceptedTopology {
+    /// Returns its place in the order of all proposed topologies.
     pub fn position(&self) -> TopologyOrder {
         TopologyOrder { term: self.term, epoch: self.topology.epoch() }
     }
@@ -91,8 +93,8 @@ impl HardState {
         Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch })))
     }
 
-    /// Decodes the last hard-state record in a WAL. Returns the default if there is none, and
-    /// `None` if the vote is [lost](LOST_VOTE).
+    /// Decodes the last hard-state `record` of a WAL. A WAL without one gives the default state.
+    /// Returns `None` if the vote is lost: the record is [`LOST_VOTE`], or otherwise invalid.
     pub(crate) fn from_wal(record: Option<&[u8]>) -> Option<HardState> {
         match record {
             Some(bytes) => HardState::decode(bytes),
@@ -100,8 +102,8 @@ impl HardState {
         }
     }
 
-    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and
-    /// the epoch `committed`.
+    /// Returns the accepted topology if it is so far beyond the epoch `committed` that an
+    /// [appointment](super#an-appointment) of new voters must have skipped the epochs between.
     pub fn appointment_after(&self, committed: Epoch) -> Option<&Arc<Topology>> {
         let accepted = &self.accepted.as_ref()?.topology;
         let gap = accepted.epoch().0.saturating_sub(committed.0);

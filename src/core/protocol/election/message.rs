@@ -10,8 +10,8 @@ use crate::types::{Epoch, NodeId};
 
 /// A message between voters. Any message may be lost, repeated, late or reordered.
 ///
-/// `term` is the sender's term; a receiver in an older term enters it. `newest` is the newest
-/// topology that the sender has accepted.
+/// `term` is the sender's term; a receiver in an older term enters it. `newest` identifies the
+/// newest topology that the sender has accepted, like the last log term and index in Raft.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ElectionMessage {
     /// From a voter whose election timer has fired, to the others: would you vote for me in term
@@ -28,12 +28,13 @@ pub enum ElectionMessage {
     /// this term.
     VoteAnswer { term: u64, granted: bool },
     /// From the leader to the other voters, periodically and after each commit. `committed` is the
-    /// epoch of the last proposal, if that is committed. If one is lost, the next says the same; if
-    /// all are, the voters elect a new leader.
+    /// epoch of the last proposal, or `None` while that proposal is open. If a heartbeat is lost,
+    /// the next one says the same. If all are lost, the voters elect a new leader.
     Heartbeat { term: u64, committed: Option<Epoch> },
     /// From the leader to the old and the new voters: accept this
     /// [topology](super::AcceptedTopology). Also counts as a heartbeat. If it is lost, the voter's
-    /// next `Progress` shows that, and the leader sends it again.
+    /// next `Progress` shows that, and the leader sends it again. If the topology changes the
+    /// voters, `former` has the old ones, whose majority is needed too.
     Propose { term: u64, topology: Arc<Topology>, former: Vec<NodeId> },
     /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so the reply counts as an
     /// acceptance. A leader steps down if a reply has a newer term, or if too few voters reply.
@@ -53,14 +54,14 @@ impl ElectionMessage {
     }
 }
 
-/// The effects of one or more steps. The driver empties it.
+/// The effects of one or more election steps. The caller carries them out, and empties the outbox.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionOutbox {
     /// The messages to send, in any order.
     pub messages: Vec<(NodeId, ElectionMessage)>,
-    /// A serial number and a hard state, which supersedes all earlier ones. Fsync it whatever the
-    /// sync policy, then call [`on_durable`](super::Election::on_durable) with the number. A crash
-    /// may leave any hard state on disk, but none older than the last one synced.
+    /// A hard state to store, with its serial number. It supersedes all earlier ones. Fsync it
+    /// whatever the sync policy, then call [`on_durable`](super::Election::on_durable) with the
+    /// number. After a crash, the disk may have the last synced hard state or any later one.
     pub persist: Option<(u64, HardState)>,
     /// The events, in order.
     pub events: Vec<ElectionEvent>,

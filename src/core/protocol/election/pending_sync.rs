@@ -1,4 +1,8 @@
 //! Holds a voter's messages back until the hard state that they depend on is on disk.
+//!
+//! The election does no I/O. [`PendingSync::persist`] gives each new [`HardState`] a serial number
+//! and hands it to the driver, which fsyncs it and reports the number back through
+//! [`PendingSync::on_durable`]. Messages that are sent in between wait here.
 
 use std::mem::discriminant;
 
@@ -9,31 +13,39 @@ use crate::types::NodeId;
 /// Tracks which hard states are synced, and defers the messages that depend on them.
 #[derive(Clone, Debug)]
 pub struct PendingSync {
-    /// The serial numbers of the last hard state passed to the driver, and of the last one synced.
-    pub serial: u64,
-    durable: u64,
+    /// The serial number of the last hard state passed to the driver.
+    pub last_serial: u64,
+    /// The serial number of the last hard state that is synced.
+    synced_serial: u64,
     /// The newest accepted topology that a restart would find.
     pub newest: TopologyOrder,
-    /// Deferred messages, each with the serial number that it waits for. At most one of each kind
-    /// per node.
-    pub deferred: Vec<(u64, NodeId, ElectionMessage)>,
+    /// The waiting messages, at most one of each kind per recipient.
+    pub deferred: Vec<DeferredMessage>,
+}
+
+#[derive(Clone, Debug)]
+pub struct DeferredMessage {
+    /// The serial number of the hard state that must be synced first.
+    pub serial: u64,
+    pub to: NodeId,
+    pub message: ElectionMessage,
 }
 
 impl PendingSync {
     /// Creates the state for a disk that has accepted `newest`.
     pub fn new(newest: TopologyOrder) -> PendingSync {
-        PendingSync { serial: 0, durable: 0, newest, deferred: Vec::new() }
+        PendingSync { last_serial: 0, synced_serial: 0, newest, deferred: Vec::new() }
     }
 
     /// Hands `state` to the driver to be synced.
     pub fn persist(&mut self, state: &HardState, out: &mut ElectionOutbox) {
-        self.serial += 1;
-        out.persist = Some((self.serial, state.clone()));
+        self.last_serial += 1;
+        out.persist = Some((self.last_serial, state.clone()));
     }
 
     /// Returns `true` if every hard state is synced.
     pub fn is_idle(&self) -> bool {
-        self.durable == self.serial
+        self.synced_serial == self.last_serial
     }
 
     /// Sends `message` once all hard states so far are synced. It replaces a waiting message of its
@@ -45,20 +57,20 @@ impl PendingSync {
         }
 
         let kind = discriminant(&message);
-        self.deferred.retain(|(_, node, other)| *node != to || discriminant(other) != kind);
-        self.deferred.push((self.serial, to, message));
+        self.deferred.retain(|other| other.to != to || discriminant(&other.message) != kind);
+        self.deferred.push(DeferredMessage { serial: self.last_serial, to, message });
     }
 
-    /// Releases the messages that waited for the hard states up to `serial`. `newest` is the last
-    /// one's position.
+    /// Releases the messages that waited for the hard states up to `serial`. `newest` is the
+    /// newest topology that the voter has accepted in memory.
     pub fn on_durable(&mut self, serial: u64, newest: TopologyOrder, out: &mut ElectionOutbox) {
-        self.durable = self.durable.max(serial.min(self.serial));
+        self.synced_serial = self.synced_serial.max(serial.min(self.last_serial));
         // While a later hard state is not synced, a restart might not find `newest`.
         if self.is_idle() {
             self.newest = newest;
         }
 
-        let released = self.deferred.extract_if(.., |(serial, ..)| *serial <= self.durable);
-        out.messages.extend(released.map(|(_, to, message)| (to, message)));
+        let released = self.deferred.extract_if(.., |waiting| waiting.serial <= self.synced_serial);
+        out.messages.extend(released.map(|waiting| (waiting.to, waiting.message)));
     }
 }

@@ -1,5 +1,15 @@
 //! Replicates a proposed topology from the leader to the voters, and commits it. Heartbeats carry
 //! the progress.
+//!
+//! ```text
+//! leader                             voter
+//! replicate      --Propose------>    on_propose: accepts the topology, and fsyncs it
+//! on_progress    <--Progress-----
+//! on_accepted: commits at a majority
+//!                --Heartbeat---->    on_heartbeat: commits too
+//! ```
+//!
+//! A proposal is *open* from `replicate` until its commit. There is at most one at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +35,8 @@ impl Election {
         }
     }
 
-    /// Accepts the `next` topology, and asks the other voters to accept it.
+    /// Accepts the `next` topology, and asks the other voters to accept it. `former` has the old
+    /// voters if their majority is needed too, and is empty otherwise.
     pub(super) fn replicate(
         &mut self,
         now: Time,
@@ -133,8 +144,8 @@ impl Election {
     }
 
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
-        // Announce no commit while a proposal is open, because it replaces the voters' previous
-        // accepted topology.
+        // A voter keeps only one accepted topology, and an open proposal replaces it. So the
+        // previous commit is no longer announced.
         let committed =
             if self.is_ready_to_propose() { Some(self.committed.epoch()) } else { None };
         for peer in peers {
@@ -167,14 +178,14 @@ impl Election {
         proposal: AcceptedTopology,
         out: &mut ElectionOutbox,
     ) {
-        // A committed topology is never abandoned. Only an appointment can be ahead of the leader.
-        if proposal.topology.epoch() >= self.committed.epoch()
-            && proposal.position() > self.newest()
-        {
+        // A committed topology is never abandoned, not even for a proposal from a newer term.
+        let is_before_commit = proposal.topology.epoch() < self.committed.epoch();
+        let is_new = proposal.position() > self.newest();
+        if is_new && !is_before_commit {
             self.state.accepted = Some(proposal);
             self.sync.persist(&self.state, out);
         }
-        // Persist before replying: this reply may complete the majority.
+        // This reply may complete the majority, so `sync` holds it back until the fsync is done.
         self.sync.send(from, Progress { term: self.state.term, newest: self.newest() }, out);
     }
 

@@ -1,4 +1,7 @@
 //! Campaigns: pre-votes, then votes.
+//!
+//! A request carries `newest`, the position of the newest topology that the candidate has accepted.
+//! It takes the place of Raft's last log term and index.
 
 use super::ElectionMessage::{PreVoteRequest, VoteAnswer, VoteRequest};
 use super::{Election, ElectionOutbox, Role, TopologyOrder};
@@ -6,7 +9,7 @@ use crate::protocol::quorum::VoteResult;
 use crate::types::{NodeId, Time};
 
 impl Election {
-    /// Asks the voters whether they would elect this node. The election timer has fired.
+    /// Asks the voters whether they would elect this node. Called when the election timer fires.
     pub(super) fn pre_campaign(
         &mut self,
         now: Time,
@@ -15,7 +18,8 @@ impl Election {
     ) {
         self.role = Role::PreCandidate(self.voters().tally());
         self.leader = None;
-        // Gossip about a newer term stays, because `next_term` must be above it.
+        // Forget the leader known from gossip too, unless its term is newer than this node's:
+        // `next_term` must stay above that term.
         self.gossiped_leader.take_if(|(term, _)| *term <= self.state.term);
         self.reset_timer(now, rng);
 
@@ -67,8 +71,8 @@ impl Election {
         }
     }
 
-    /// Returns `true` if this node has not voted for another candidate, and has accepted nothing
-    /// newer than this one.
+    /// Returns `true` if this node's vote is free or already the candidate's, and the candidate's
+    /// `newest` topology is at least as new as this node's.
     pub(super) fn may_vote(&self, candidate: NodeId, newest: TopologyOrder) -> bool {
         self.state.vote.is_none_or(|vote| vote == candidate) && newest >= self.newest()
     }

@@ -1,5 +1,13 @@
-//! One push-pull gossip exchange: a node sends a digest of its view, and the receiver merges it and
-//! replies with any newer records.
+//! One push-pull gossip exchange. Each node starts one per *round*, the period of its timer:
+//!
+//! ```text
+//! A --Digest--> B   A's record of each member: incarnation, heartbeat and state
+//! A <--Answer-- B   the records that are newer at B, and the names that A lacks
+//! A --Names---> B   the names that B lacks, if its answer asked for any
+//! ```
+//!
+//! A digest covers a range of node ids. If the members do not fit into one message, the next
+//! round's digest continues at the *cursor*.
 
 use std::sync::Arc;
 
@@ -9,14 +17,14 @@ use super::wire::{Gossip, GossipHeader, GossipKind, MAX_NAMES, MAX_UPDATES};
 use super::{MAX_KNOWN, Membership, MembershipEvent, MembershipOutbox};
 use crate::types::{NodeId, Time};
 
-/// The number of members that get the digest in an urgent round.
+/// The number of members that get the digest in an [urgent round](super::URGENT_ROUNDS).
 const URGENT_TARGETS: usize = 4;
 /// The maximum number of new suspects that get the digest in one round, so that they can refute.
 const MAX_NEW_SUSPECTS: usize = 8;
 
 impl Membership {
-    /// Sends a digest to the new suspects, to a random member, and sometimes to a doubtful one as a
-    /// probe.
+    /// Sends a digest to the new suspects, and to a random member. Sometimes it also probes a
+    /// *doubtful* member: one that has been silent, or is not believed to be up.
     pub(super) fn send_digest(
         &mut self,
         now: Time,
@@ -96,10 +104,11 @@ impl Membership {
             return;
         }
 
+        // A removed node that still gossips does not know of its removal, so tell it. But like all
+        // gossip, that must wait until this node has a durable incarnation (above 0).
         if let Some(sender) = self.member(from)
             && sender.record.removed
         {
-            // A removed node that still gossips does not know of its removal.
             if gossip.head.kind == GossipKind::Digest && self.own_record.incarnation > 0 {
                 let answer = self.message(GossipKind::Answer).encode(&[sender.update()]);
                 out.messages.push((from, answer));
@@ -147,14 +156,14 @@ impl Membership {
         } else if about_me.has_news_for(&self.own_record)
             && about_me.incarnation >= self.wanted_incarnation
         {
-            // This comes from an earlier run of this node, or from an accuser. A higher incarnation
-            // overrides both.
+            // The sender has a record from before this node restarted, or one that suspects this
+            // node. A higher incarnation overrides both, and none has been requested yet.
             self.wanted_incarnation = about_me.incarnation.saturating_add(1);
             out.events.push(MembershipEvent::Raised { incarnation: self.wanted_incarnation });
         }
     }
 
-    /// Merges ascending updates about other members.
+    /// Merges `updates`, which are sorted by node. Skips an update about this node.
     fn merge(&mut self, now: Time, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
         let mut index = 0;
         for update in updates.iter().filter(|update| update.node != self.me) {
@@ -172,7 +181,8 @@ impl Membership {
                 out.events.extend(member.merge(update, now, &self.options));
             } else if self.members.len() < MAX_KNOWN {
                 let member = self.members.insert_mut(index, RemoteMember::new(node, now));
-                // Its previous state was only assumed, so the event of this merge means nothing.
+                // The merge reports a change from the default state, which the new member never
+                // had. So ignore that event, and report the state in which the member arrives.
                 member.merge(update, now, &self.options);
                 if !member.record.removed {
                     out.events.push(match member.record.state {
@@ -195,6 +205,7 @@ impl Membership {
         updates: &[MemberUpdate],
         out: &mut MembershipOutbox,
     ) {
+        // `wants` lists the nodes whose names the sender needs.
         let Gossip { head, mut wants, .. } = gossip;
         self.outgoing.clear();
         let mut reply = match head.kind {
@@ -219,9 +230,9 @@ impl Membership {
         if node == self.me { Some(&self.name) } else { self.member(node)?.name.as_deref() }
     }
 
-    /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of
-    /// its sender included. Adds the members that the sender does not know at all to
-    /// `unknown_nodes`, because it needs their names.
+    /// Fills `outgoing` with the records that are newer than those in `digest`, including any
+    /// suspicion of the digest's sender. Adds the members that the sender does not know at all to
+    /// `unknown_nodes`, because the sender needs their names.
     fn collect_news(
         &mut self,
         now: Time,

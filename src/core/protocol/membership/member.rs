@@ -1,5 +1,11 @@
 //! One observer's knowledge of one other member: its record, its heartbeats, and how long it has
 //! been a suspect.
+//!
+//! The observer's [failure detector](crate::protocol::detector) turns the member's silence into a
+//! suspicion level, *phi*, and *convicts* the member when phi reaches a threshold. A convicted
+//! member becomes a suspect. It is declared dead unless it *refutes* in time, by gossiping a higher
+//! incarnation. An observer that hears from nobody is *isolated*: the fault is probably its own, so
+//! it keeps its verdicts to itself.
 
 use std::sync::Arc;
 
@@ -17,10 +23,11 @@ pub struct RemoteMember {
     pub record: MemberRecord,
     /// The time at which the observer learned that the member has left or was removed.
     pub ended_at: Time,
+    /// The timing of the member's heartbeats, from which phi is computed.
     arrivals: Arrivals,
     suspicion: Suspicion,
-    /// The verdict of an isolated observer. It acts on it, but does not gossip it. The next
-    /// heartbeat clears it.
+    /// The verdict that the observer reached while it was isolated. It affects the believed state,
+    /// but is not gossiped. The member's next heartbeat resets it to `Up`.
     local_state: MemberState,
 }
 
@@ -29,7 +36,7 @@ struct Suspicion {
     since: Time,
     /// Set if this observer's detector convicts the member.
     first_hand: bool,
-    /// Set if another observer's detector does.
+    /// Set if another observer's detector does, which halves the time to refute.
     seconded: bool,
 }
 
@@ -72,12 +79,13 @@ impl RemoteMember {
         MemberUpdate { node: self.node, record: self.record, first_hand: self.suspicion.first_hand }
     }
 
-    /// Returns `true` if digests include the member. They omit members that were never heard of or
+    /// Returns `true` if gossip includes the member. It omits members that were never heard of or
     /// departed long ago.
     pub fn is_gossiped(&self, now: Time, options: &MembershipOptions) -> bool {
         let is_forgotten =
             self.record.has_ended() && now.since(self.ended_at) >= options.forget_after;
-        (self.record.incarnation > 0 || self.record.removed) && !is_forgotten
+        let was_heard_of = self.record.incarnation > 0 || self.record.removed;
+        was_heard_of && !is_forgotten
     }
 
     /// Returns `true` if phi has reached a quarter of the conviction threshold.
@@ -96,9 +104,10 @@ impl RemoteMember {
         let old_state = self.state();
         let mut incoming = update.record;
 
-        // After a partition, the other side reports members dead that this side heard all along.
-        // Let them refute, but not forever: a member whose disk has failed cannot, and the views
-        // must still agree (MEM-4).
+        // When a partition heals, the other side reports members as dead that this side has heard
+        // all along. Treat such a member as a suspect, so that it can refute. If it fails to,
+        // accept the report: a member whose disk has failed cannot refute, and the views must still
+        // agree (MEM-4).
         let has_failed_to_refute = old_record.state == Suspect
             && now.since(self.suspicion.since) >= options.lone_suspicion();
         let is_reported_dead = incoming.state == Down
@@ -113,8 +122,8 @@ impl RemoteMember {
         let has_new_incarnation = self.record.incarnation > old_record.incarnation;
         if has_new_incarnation || self.record.heartbeat > old_record.heartbeat {
             if has_new_incarnation || old_state >= Down {
-                // The gap says nothing about the usual interval, and would make the next silence
-                // look normal.
+                // The member has restarted, refuted or returned. The time since its last heartbeat
+                // is not its usual interval, and would make the next silence look normal.
                 self.arrivals = Arrivals::new(now);
             } else {
                 self.arrivals.record(now, &options.detector);
@@ -145,7 +154,8 @@ impl RemoteMember {
         self.event(old_state, now, options)
     }
 
-    /// Runs the failure detector, once per round. Returns an event if the believed state changes.
+    /// Runs the failure detector, once per gossip round. Returns an event if the believed state
+    /// changes.
     pub fn run_detector(
         &mut self,
         now: Time,
@@ -179,10 +189,11 @@ impl RemoteMember {
         self.event(old_state, now, options)
     }
 
-    /// Discounts `pause`, during which the observer could not listen, from the member's silence and
-    /// suspicion time.
+    /// Shortens the member's silence and its time as a suspect by `pause`, during which the
+    /// observer itself could not listen.
     pub fn discount_pause(&mut self, pause: Duration, now: Time) {
         self.arrivals.discount_pause(pause, now);
+        // The start of the suspicion moves forwards, but not past `now` and never backwards.
         self.suspicion.since = (self.suspicion.since + pause).min(now).max(self.suspicion.since);
     }
 

@@ -1,4 +1,4 @@
-//! The timing of gossip, and the bounds that follow from it.
+//! The timing of [gossip](super), and the bounds that follow from it.
 
 use crate::protocol::detector::DetectorOptions;
 use crate::types::Duration;
@@ -6,14 +6,15 @@ use crate::types::Duration;
 /// The timing of gossip and suspicion. The tests state how the fields must relate to each other.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct MembershipOptions {
-    /// The time between two rounds, give or take an eighth.
+    /// The time between two rounds of gossip, give or take an eighth.
     pub interval: Duration,
     /// The failure detector, which decides when a silent member becomes a suspect.
     pub detector: DetectorOptions,
-    /// How long a suspect has to refute once a second observer agrees. Otherwise it has twice as
-    /// long.
+    /// How long a suspect has to show that it is alive, if two nodes suspect it. If only one does,
+    /// the suspect has twice as long.
     pub suspicion: Duration,
-    /// An observer that receives no message for this long stops gossiping its verdicts.
+    /// A node that receives no message for this long assumes that the fault is its own, and stops
+    /// gossiping its verdicts on other members.
     pub isolation: Duration,
     /// One round in this many also probes a silent or dead member, so that the sides of a healed
     /// partition meet.
@@ -62,9 +63,9 @@ impl MembershipOptions {
     /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default
     /// 3.7 s for 2 members, and 4.4 s for 100.
     ///
-    /// This is the time to spread the last heartbeat, convict the node, and wait for a refutation.
+    /// This is the time to spread the last heartbeat, suspect the node, and wait for a refutation.
     /// It assumes that messages take less than a round, and that under 10% are lost. If the node's
-    /// last heartbeats were lost or late, the conviction takes up to 2.8 s longer by default: see
+    /// last heartbeats were lost or late, it is suspected up to 2.8 s later by default: see
     /// [`DetectorOptions::most_mean`].
     pub fn detection_bound(&self, members: usize) -> Duration {
         self.dissemination(members) + self.conviction() + self.lone_suspicion()
@@ -73,7 +74,8 @@ impl MembershipOptions {
     /// Returns the time in which all views agree after a partition has healed (MEM-4).
     ///
     /// First a probe must reach the other side; that may take several, because some go to nodes
-    /// that really are dead. Then the accusations spread, and then the refutations.
+    /// that really are dead. Then each node must learn that the other side has declared it dead,
+    /// and its refutation must spread: two disseminations.
     pub fn healing_bound(&self, members: usize) -> Duration {
         self.interval * (self.probe_one_in * CONTACT_PROBES) + self.dissemination(members) * 2
     }

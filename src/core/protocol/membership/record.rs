@@ -1,9 +1,10 @@
 //! The gossiped record of a member, and the rule that merges two records.
 //!
-//! A higher incarnation supersedes a lower one. Within one incarnation, the worse state and the
-//! later heartbeat win (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything
-//! agree, in any order, and a member's state improves only if the member itself takes a new
-//! incarnation. A removal wins over every incarnation, and is never undone (MEM-4).
+//! A member raises its *incarnation* when it starts, or to refute a suspicion. A higher incarnation
+//! supersedes a lower one. Within one incarnation, the worse state and the later heartbeat win (Das
+//! et al., "SWIM", 2002, section 4.2). So nodes that exchange all their records agree, in any
+//! order, and only the member itself can improve its state. A removal wins over every incarnation,
+//! and is never undone (invariant MEM-4).
 
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +17,10 @@ named_enum! {
         /// It is believed to be alive.
         #[default]
         Up = "up",
-        /// A failure detector has convicted it. It still counts as a member, and may refute.
+        /// A failure detector suspects that it is down. It still counts as a member, and may
+        /// refute the suspicion.
         Suspect = "suspect",
-        /// It has not refuted in time.
+        /// It has not refuted the suspicion in time.
         Down = "down",
         /// It has announced its shutdown.
         Left = "left",
@@ -104,19 +106,20 @@ impl MemberRecord {
 pub(crate) struct MemberUpdate {
     pub node: NodeId,
     pub record: MemberRecord,
-    /// Set if the sender's own detector convicts the suspect, rather than the sender relaying a
-    /// suspicion.
+    /// True if the sender's own failure detector suspects the member. False if the sender only
+    /// relays another node's suspicion.
     pub first_hand: bool,
 }
 
-/// Node, incarnation, heartbeat, epoch, and one byte with the state and the flags of
-/// [`DataHealth`].
+/// Node, incarnation, heartbeat, epoch, and one byte. Its low four bits hold a state code: the
+/// index of a [`MemberState`], [`REMOVED`], or [`FIRST_HAND`] for a first-hand suspect. The next
+/// three bits hold the [`DataHealth`].
 type EncodedUpdate = (NodeId, u64, u64, Epoch, u8);
 
 /// The state codes that follow the four of [`MemberState`].
 const REMOVED: u8 = 4;
 const FIRST_HAND: u8 = 5;
-/// The bits for the fields of [`DataHealth`]. The other bits hold the state code.
+/// The bits for the fields of [`DataHealth`].
 const FOREIGN_DATA: u8 = 16;
 const RECOVERING: u8 = 32;
 const LOST_VOTE: u8 = 64;

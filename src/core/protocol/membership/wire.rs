@@ -1,5 +1,11 @@
-//! The encoding of gossip: a version byte, a checksum (xxh3-64 of all that follows it), then
-//! postcard.
+//! The encoding of gossip.
+//!
+//! ```text
+//! version: 1 byte | checksum: 8 bytes | header | updates | names | wanted names
+//! ```
+//!
+//! The checksum is the xxh3-64 of all that follows it, which is encoded with postcard. An *update*
+//! is the record of one member. It identifies the member by id, so names travel separately.
 //!
 //! The whole message is checked before any of it is used: size, version, checksum, counts, order,
 //! names, and that no bytes are left over. Decoding puts the updates into a list that the caller
@@ -11,13 +17,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::record::MemberUpdate;
 use crate::types::{MAX_NODES, NodeId, check_name};
 
-/// The maximum number of updates in one message. The rest wait for the next round.
+/// The maximum number of updates in one message. The rest wait for the next gossip round.
 pub const MAX_UPDATES: usize = MAX_NODES;
 /// The maximum number of names that one message carries or asks for. Each node needs each name
 /// only once.
 pub const MAX_NAMES: usize = 128;
-/// The size of the longest message, in bytes: all updates and names, with every number at its
-/// longest.
+/// The size of the longest message, in bytes. It allows 64 for the fixed part, 36 for an update, 5
+/// and 64 for an id with its name, and 5 for the id of a wanted name.
 pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_NAMES * (5 + 64 + 5);
 
 const VERSION: u8 = 1;
@@ -27,11 +33,11 @@ const PREFIX: usize = 9;
 /// The purpose of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum GossipKind {
-    /// From every node each round, to one member and to new suspects: the sender's records for a
-    /// range of ids. If it is lost, the next round repeats it.
+    /// The sender's records for a range of ids. In each gossip round, a node sends a digest to one
+    /// member, and to those that it has just begun to suspect. The next round repeats a lost one.
     Digest,
-    /// The reply to a digest: newer records, and the names that its sender lacks. If it is lost, a
-    /// later exchange repeats them.
+    /// The reply to a digest: the newer records and the names that the digest's sender lacks. If it
+    /// is lost, a later exchange repeats them.
     Answer,
     /// The reply to an `Answer` that asks for names. If it is lost, the next message asks again.
     Names,
@@ -49,7 +55,7 @@ pub struct GossipHeader {
     pub last: NodeId,
 }
 
-/// A message without its updates.
+/// A message without its updates. Those are passed separately, so that their list can be reused.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Gossip<'a> {
     pub head: GossipHeader,

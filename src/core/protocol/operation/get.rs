@@ -19,32 +19,37 @@
 //! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the
 //!    replies, the *winner*, is at least as new as every write acknowledged before the get began
 //!    (KV-3).
-//! 2. **Write back** (`Get::read_repair`). The get answers only when a write quorum has the winner,
-//!    so every later read finds it too (KV-5). A replica that has a newer version counts as having
-//!    it.
+//! 2. **Write back**, called `repair` in the code. The get answers only when a write quorum has the
+//!    winner or a newer version, so every later read finds it too (KV-5).
 //!
-//! A newer version that turns up during the write-back does not replace the winner. It was not
-//! acknowledged when the get began, so it can be ordered after the get. If a
-//! [floor](crate::protocol#terms) refuses the winner, the get discards it and chooses again.
+//! A newer version that turns up during the write-back does not replace the winner. That version
+//! was not acknowledged when the get began, so it can be ordered after the get. But if a replica
+//! refuses the winner as below its [floor](crate::protocol#terms), the winner has been deleted, so
+//! the get discards it and chooses again.
 //!
-//! If a replica has prepared a ballot above the winner, an update may be about to write without
-//! having seen the winner. The get is then outvoted: its driver reads again later, or continues it
-//! as an update (`update.rs`).
+//! An update (a read-modify-write, see `update.rs`) first stores a Paxos *ballot* on the replicas,
+//! and they report it in their replies. If the ballot is above the winner, the update may be about
+//! to write without having seen the winner. The get is then *outvoted*: its *driver*, the code that
+//! polls it, reads again later or continues it as an update.
 //!
 //! Reads below a majority give neither guarantee, so they repair in the background, and only the
 //! replicas that they read. A read at `one` therefore costs one request and repairs nothing; hints
 //! and anti-entropy make replicas converge.
 //!
 //! # Hedging must not add load
-//! A hedge reads a replica later than the first requests do, so it often finds a put that is still
-//! queued at the others. And while a key moves, it reads the owner that leaves, which does not
-//! count in the new ring. Both call for a write-back to replicas that are busy already, and their
-//! longer queues would cause still more hedges. So while a replica has yet to reply:
+//! If a replica is slow, the get *hedges*: it asks an additional replica. That often starts a
+//! write-back. The hedge reads later than the first requests, so it may find a put that is still
+//! queued at the other replicas. Or, during a ring change, it reads a replica that is losing the
+//! key, and so does not count in the new ring.
 //!
-//! - The write-back is [speculative](Operation::is_speculative), and subject to the retry budget.
-//! - If that reply completes a quorum that agrees on an older version, the get returns that
+//! Such write-backs go to replicas that are already busy, whose longer queues would cause still
+//! more hedges. Three rules prevent that:
+//!
+//! - Until the slow replica replies, the write-back is [speculative](Operation::is_speculative):
+//!   the driver may *withhold* its requests to stay within the retry budget (`resends.rs`).
+//! - If the slow reply completes a quorum that agrees on an older version, the get returns that
 //!   version, as it would have done without the hedge.
-//! - If that reply comes after the answer, it causes no repair.
+//! - If the slow reply comes after the client has its answer, it causes no repair.
 
 use std::collections::BTreeSet;
 
@@ -64,15 +69,16 @@ pub struct Get {
     pub(super) read: QuorumRead,
     /// The newest entry of the quorum, once it is known.
     winner: Option<Entry>,
+    /// The replicas and the quorum for the write-back.
     repair_plan: WritePlan,
     /// The write-back of the winner. Boxed, because replicas usually agree.
     repair: Option<Box<QuorumWrite>>,
     /// The plan for reading again, if the ring has changed during the write-back.
     newer_plan: Option<Box<ReadPlan>>,
-    /// The replicas that were read and have stored the write-back. Unlike the tally, this survives
-    /// a ring change.
+    /// The replicas that were read and have stored the write-back. Unlike the votes in `repair`,
+    /// this survives a ring change.
     written_back: NodeList,
-    /// Set if the answer waits until a write quorum has the winner.
+    /// Set if the level is a majority, so the answer waits until a write quorum has the winner.
     is_blocking: bool,
     /// See [`Operation::heed_ballots`].
     pub(super) heeds_ballots: bool,
@@ -82,9 +88,11 @@ pub struct Get {
     replan: PendingReplan,
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
+    /// The time of the next resend or hedge.
     retry_at: Time,
-    /// The delay before the get asks additional replicas, and the time of the first such hedge.
+    /// How long the get waits for a replica before it hedges.
     hedge_delay: Duration,
+    /// The time of the first hedge.
     hedge_at: Time,
     /// When to retry the requests that the driver has [withheld](Operation::withhold).
     withheld_until: Time,
@@ -97,7 +105,7 @@ enum GetState {
     Open,
     /// The client has its answer. Replies may still arrive.
     Answered,
-    /// The winner lacks votes, and the driver has not been told yet.
+    /// An update's ballot is above the winner. The next poll reports that to the driver.
     Outvoted,
     Closed,
 }
@@ -151,9 +159,9 @@ impl Operation {
         get.is_open() && get.repair.is_some() && get.read.awaits_version()
     }
 
-    /// Reports that the driver did not send the last request to `node`. A get retries a withheld
-    /// hedge or write-back at `until`. Treating it as lost would delay it by [`RETRY_EVERY`],
-    /// making an early hedge slower than a late one.
+    /// Reports that the driver did not send the last request to `node`. If that was a get's hedge
+    /// or write-back, and not a resend, the get tries again at `until`. Treating the request as
+    /// lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
     pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
         let Operation::Get(get) = self else { return };
         let is_first_copy = match &mut get.repair {
@@ -209,6 +217,7 @@ impl Operation {
 }
 
 impl Get {
+    /// Returns the next step: see the state diagram at the top.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == GetState::Open {
@@ -217,7 +226,7 @@ impl Get {
                 return self.answer();
             }
             if verdict == VoteResult::Lost {
-                // Under a newer topology the get may still succeed.
+                // If a replica has sent a newer topology, the get may still succeed under it.
                 let may_replan = self.replan.topology.is_some();
                 if self.is_repair_outvoted() {
                     self.state = GetState::Outvoted;
@@ -286,8 +295,8 @@ impl Get {
         VoteResult::Pending
     }
 
-    /// Ends the read, and starts a repair if one is needed. Returns `Pending` if the answer must
-    /// wait for it.
+    /// Ends the read, and starts a write-back if one is needed. Returns `Pending` if the answer
+    /// must wait for the write-back, or if the get is outvoted.
     #[inline]
     fn pick_winner(&mut self) -> VoteResult {
         self.winner = self.read.finish();
@@ -295,14 +304,15 @@ impl Get {
 
         // An update with a ballot above the winner may write without having seen the winner. A
         // ballot at or below a floor is harmless, because it can no longer be accepted.
-        let has_rival_update = self.ballot > self.read.floor && Some(self.ballot) > newest;
+        let is_above_winner = newest.is_none_or(|newest| self.ballot > newest);
+        let has_rival_update = is_above_winner && self.ballot > self.read.floor;
         if has_rival_update && self.heeds_ballots && self.is_blocking {
             self.state = GetState::Outvoted;
             return VoteResult::Pending;
         }
 
-        // While the key moves, the replicas that were read may agree on an entry that the new
-        // owners lack.
+        // While a ring change moves the key, the replicas that were read may agree on an entry that
+        // the new owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
         let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
         if needs_repair { self.read_repair() } else { VoteResult::Won }
@@ -328,8 +338,8 @@ impl Get {
             return VoteResult::Pending;
         }
 
-        // Up-to-date replicas were counted above and are no longer idle, so this reaches only the
-        // stale ones.
+        // Of the replicas that replied, this reaches only the stale ones, because `send_to` skips
+        // those counted above.
         repair.send_to(|node| self.read.progress.acks.contains(node));
         VoteResult::Won
     }
@@ -348,6 +358,7 @@ impl Get {
         repair
     }
 
+    /// Answers the client with the winner.
     fn answer(&mut self) -> Step<'static> {
         self.state = GetState::Answered;
 
@@ -356,8 +367,8 @@ impl Get {
             repair.progress.set_state(Idle, |replica| replica.state == Withheld);
         }
 
-        // A replica that was slow to answer the read gets the write-back too, whether or not it
-        // lacked the winner.
+        // Report only stale replicas as repaired. A replica that was slow to answer the read got
+        // the write-back too, but may have had the winner all along.
         let written_back = self.written_back.as_slice().iter().copied();
         let repaired = written_back.filter(|&node| self.was_stale(node)).collect();
         Step::Answer(Outcome::Found {
@@ -367,7 +378,7 @@ impl Get {
         })
     }
 
-    /// Returns `true` if `node` replied to the read with an older version than the winner.
+    /// Returns `true` if `node` replied to the read with no version, or one below the winner.
     fn was_stale(&self, node: NodeId) -> bool {
         let newest = self.winner.as_ref().map(|winner| winner.version);
         self.read.versions().any(|(replica, version)| replica == node && version < newest)
@@ -383,6 +394,7 @@ impl Get {
         self.state == GetState::Open
     }
 
+    /// Describes the quorum that is missing: the write-back's if one has begun, or else the read's.
     pub(super) fn missing(&self) -> MissingReplicas {
         match &self.repair {
             Some(repair) => {
@@ -398,6 +410,7 @@ impl Get {
             && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
     }
 
+    /// Passes a reply or a refusal to the read or to the write-back.
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
         let is_reading = self.repair.is_none() && self.state != GetState::Answered;
@@ -447,7 +460,8 @@ impl Get {
 
         // If a quorum now agrees on an older version, the get returns that one. After a ring
         // change it cannot, because the replicas that were read may no longer be a quorum.
-        if self.newer_plan.is_none() && self.read.fall_back(&self.repair_plan, self.ballot) {
+        let has_ring_changed = self.newer_plan.is_some();
+        if !has_ring_changed && self.read.fall_back(&self.repair_plan, self.ballot) {
             self.discard_winner();
             return;
         }
@@ -478,9 +492,9 @@ impl Get {
         if let Some(repair) = &mut self.repair {
             let is_current_owner = self.repair_plan.current.replicas.contains(from);
             match refusal {
-                // A future owner already has the range's floor. The current owners were in sync
-                // when that floor was raised, so the rebalance will copy the winner from whichever
-                // of them is the donor. The future owner therefore counts as having it.
+                // The replica is gaining the key in a ring change, and already has the range's
+                // floor. The current owners were in sync when that floor was raised, so whichever
+                // of them streams the range will send the winner. The replica counts as having it.
                 Refusal::BelowFloor { floor } if floor >= repair.version && !is_current_owner => {
                     repair.count(from);
                     return;
@@ -490,8 +504,7 @@ impl Get {
             }
         }
 
-        // The refusal may have been about the read after all, so the get stops waiting for that
-        // answer.
+        // The replica may have refused the read after all, so stop waiting for its read reply.
         self.read.progress.set_state(Idle, |replica| replica.node == from && replica.is_pending());
 
         if self.state == GetState::Open {
@@ -501,8 +514,8 @@ impl Get {
 
     /// Discards the winner if a floor has refused its write-back.
     ///
-    /// A healthy replica then lacks the winner and its floor covers it, so the key was deleted and
-    /// the tombstone purged. A deleted value must never reappear (KV-7).
+    /// A healthy replica then lacks the winner although its floor covers that version, so the key
+    /// was deleted and the tombstone purged. A deleted value must never reappear (KV-7).
     fn discard_winner_if_deleted(&mut self) {
         let Some(repair) = &self.repair else { return };
         if repair.floor.is_none() {
@@ -525,6 +538,7 @@ impl Get {
         }
     }
 
+    /// Fires the three timers: `deadline`, `withheld_until` and `retry_at`.
     pub(super) fn on_time(&mut self, now: Time) {
         self.timed_out |= now >= self.deadline;
         if self.timed_out || now < self.retry_at.min(self.withheld_until) {
@@ -563,8 +577,8 @@ impl Get {
     }
 }
 
-/// Makes a majority read of a moving key ask the owners that stay first. They count in both rings,
-/// so no write-back is needed if they agree.
+/// Reorders a majority read during a ring change, so that it first asks the replicas that keep the
+/// key. They count in both rings, so no write-back is needed if they agree.
 #[inline]
 fn staying_first(mut plan: ReadPlan, repair: &WritePlan) -> ReadPlan {
     if plan.blocking_repair

@@ -1,5 +1,9 @@
 //! Tracks one request at each replica of a plan, for reads, writes and updates alike.
 //!
+//! The operation marks the replicas that it wants to ask as `Due`. [`ProgressTracker::next_send`]
+//! returns them one by one, and the [driver](super) sends the messages. The operation then records
+//! each reply in the replica's state and in the tally.
+//!
 //! ```text
 //! Idle --> Due --send--> Sent --reply--> Done, Failed, Floored, Outvoted or Outdated
 //!          ^ ^            | |
@@ -30,7 +34,8 @@ pub enum ProgressState {
     Idle,
     /// The request is queued for sending.
     Due,
-    /// The driver has not sent the first copy of the request, because the replica may be busy.
+    /// The driver held the request back, because the replica may be busy. It is `Due` again after
+    /// [`ProgressTracker::release`].
     Withheld,
     /// The request is in flight.
     Sent,
@@ -44,23 +49,26 @@ pub enum ProgressState {
     Done,
     /// The replica cannot serve the request.
     Failed(FailureReason),
-    /// The replica's floor has refused the put. It may accept a higher version.
+    /// The replica has refused the put, because its version is not above the
+    /// [floor](crate::protocol#terms). It may accept a higher version.
     Floored,
-    /// The replica knows a higher ballot, so its reply does not count as a vote.
+    /// The replica knows an update's higher ballot, so its reply does not count as a vote.
     Outvoted,
 }
 
-/// One replica of a plan. A read keeps the replica's reply in `vote`.
+/// One replica of a plan.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplicaProgress<T = ()> {
     pub node: NodeId,
     pub state: ProgressState,
     /// Set once the request has been sent. Unsolicited replies are ignored.
     pub was_asked: bool,
-    /// The number of sent copies that the replica may have applied, or may still apply.
+    /// How often the request was sent, not counting a send that the replica provably did not apply.
+    /// While this is above 0, a put may have taken effect there.
     pub open_sends: u8,
-    /// Set when the replica says that it is behind, until the next retry.
+    /// Set when the replica says that it is in an older epoch, until the next retry.
     pub was_behind: bool,
+    /// A read keeps the replica's reply here. Writes and updates use `()`.
     pub vote: T,
 }
 
@@ -70,8 +78,9 @@ impl<T> ReplicaProgress<T> {
         matches!(self.state, Due | Withheld | Sent | TopologyDue | TopologySent)
     }
 
-    /// Handles `Refusal::Behind`. The topology is sent once per retry: otherwise a replica that
-    /// never catches up would keep the driver busy.
+    /// Queues the topology for a replica that is in an older epoch. This happens only once per
+    /// retry. Otherwise a replica that never catches up would be sent the topology and the request
+    /// in an endless loop.
     pub fn on_behind(&mut self) {
         if self.state == Sent && !self.was_behind {
             self.state = TopologyDue;
@@ -102,21 +111,21 @@ impl<T> ReplicaProgress<T> {
 /// The progress of a request at all replicas of a plan, and the votes that follow from it.
 #[derive(Debug)]
 pub struct ProgressTracker<T: Default = ()> {
-    /// The epoch and the replica sets. A read's plan has the same three parts.
+    /// The epoch and the replica sets. A read copies them here from its own plan.
     pub plan: WritePlan,
     pub tally: Tally,
     /// The replicas that have answered, in the order of their replies.
     pub acks: NodeList,
     /// The replicas that are believed dead. They are asked last.
     pub absent: NodeList,
-    /// Each replica once, the current set first.
+    /// The replicas of the current set, then those that only the next set has.
     replicas: ArrayVec<[ReplicaProgress<T>; MAX_PLAN_NODES]>,
 }
 
 impl<T: Copy + Default> ProgressTracker<T> {
-    /// Creates a tracker in which every replica is idle and has `vote`.
+    /// Creates a tracker in which every replica is idle.
     #[inline]
-    pub fn new(plan: WritePlan, absent: NodeList, vote: T) -> ProgressTracker<T> {
+    pub fn new(plan: WritePlan, absent: NodeList, empty_vote: T) -> ProgressTracker<T> {
         let nodes = all_replicas(&plan.current, plan.next.as_ref());
         let idle = |node| ReplicaProgress {
             node,
@@ -124,7 +133,7 @@ impl<T: Copy + Default> ProgressTracker<T> {
             was_asked: false,
             open_sends: 0,
             was_behind: false,
-            vote,
+            vote: empty_vote,
         };
         let replicas = nodes.as_slice().iter().copied().map(idle).collect();
 
@@ -197,8 +206,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
         Some(*replica)
     }
 
-    /// Records that the driver did not send the last request to `node`. Returns `false` if that was
-    /// a resend, which simply counts as lost.
+    /// Records that the driver did not send the last request to `node`. Returns `true` if the
+    /// replica is now `Withheld`. A resend changes nothing, and counts as a lost message.
     pub fn withhold(&mut self, node: NodeId) -> bool {
         match self.get_mut(node) {
             Some(replica) if replica.open_sends == 1 => {
@@ -224,7 +233,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
         self.set_state(TopologyDue, |replica| replica.state == TopologySent);
     }
 
-    /// Handles `Reply::Fenced`: a replica that has caught up with the plan is asked again.
+    /// Handles a replica's reply to the topology. If its `epoch` has caught up with the plan, the
+    /// replica is asked again.
     pub fn on_fenced(&mut self, from: NodeId, epoch: Epoch) {
         if epoch >= self.plan.epoch {
             self.set_state(Due, |replica| replica.node == from && replica.state == TopologySent);
@@ -258,18 +268,18 @@ impl<T: Copy + Default> ProgressTracker<T> {
     /// if the replies in it still count. The caller copies those over, then calls
     /// [`ProgressTracker::recount`].
     ///
-    /// Old replies count only if `may_keep_answers` is set and the epochs are adjacent, which
-    /// guarantees that a replica still has what it acknowledged. Across a wider gap it may have
-    /// lost the range, discarded it, and regained it.
+    /// Old replies count only if `may_keep_answers` is set and `plan` has the very next epoch. Over
+    /// more epochs, the key's range may have moved away from a replica and back again. The replica
+    /// would then have discarded the write that it acknowledged.
     pub fn replan(
         &mut self,
         plan: WritePlan,
         may_keep_answers: bool,
-        vote: T,
+        empty_vote: T,
     ) -> (ProgressTracker<T>, bool) {
         let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
-        let new =
-            ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
+        let mut new = ProgressTracker::new(plan, self.absent, empty_vote);
+        new.acks = self.acks;
         (std::mem::replace(self, new), may_keep_answers && is_adjacent)
     }
 
@@ -282,9 +292,11 @@ impl<T: Copy + Default> ProgressTracker<T> {
     }
 }
 
-/// The newest topology seen in a refusal. The driver gets each one once.
+/// A replica in a newer epoch refuses the request, and sends its topology. This holds that topology
+/// until the operation passes it to the driver in [`Step::Replan`].
 #[derive(Debug, Default)]
 pub struct PendingReplan {
+    /// The newest epoch seen, so that several refusals with one topology cause only one replan.
     newest: Epoch,
     /// The topology that has not been handed to the driver yet.
     pub topology: Option<Arc<Topology>>,

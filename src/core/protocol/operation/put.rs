@@ -4,8 +4,9 @@
 //! The coordinator sends a versioned entry (for a delete, a tombstone) to all live replicas of the
 //! key. Each replica appends the entry to its WAL before it acknowledges; the sync policy decides
 //! whether it also waits for fsync. The put succeeds once a quorum has acknowledged, by default 2
-//! of 3. While the key is moving to new owners, the put needs a quorum of the old owners and one of
-//! the new. [`QuorumWrite`] does the counting.
+//! of 3. The put's *plan* names the replicas and the quorum. While the key is moving to new owners,
+//! the plan needs a quorum of the old owners and a quorum of the new owners. [`QuorumWrite`] does
+//! the counting.
 //!
 //! ```text
 //! AwaitingVersion
@@ -18,20 +19,21 @@
 //! ```
 //!
 //! [`Put`] does no I/O. Its *driver*, a node or the embedded store, executes each [`Step`] that
-//! `poll` returns, and feeds back replies and time. A put is `Failed` only if no replica has
-//! applied it or ever will. Any other put without a quorum is `Indeterminate`, and may still take
-//! effect. Unless the put fails, the driver is asked to keep a *hint* for each replica that was not
-//! reached: a copy of the entry to deliver later.
+//! `poll` returns, and feeds back replies and time. A put is `Failed` only if it is *untouched*: no
+//! replica has applied it or ever will. Any other put without a quorum is `Indeterminate`, and may
+//! still take effect. Unless the put fails, the driver is asked to keep a *hint* for each replica
+//! that was not reached: a copy of the entry to deliver later.
 //!
 //! # Rare cases
 //! - **The ring has changed.** A replica refuses with its newer topology, and the put continues
 //!   under a new plan.
 //! - **A floor refuses the put.** A [floor](crate::protocol#terms) is the version up to which a
-//!   range's tombstones may have been purged. If no replica has applied the put, it restarts above
-//!   the floor.
-//! - **The put is hidden.** A fast clock has left a version from the future, which would win over
-//!   the put. The put waits for a quorum of replies and restarts above the highest version in them,
-//!   so it is ordered without any clock (Lynch and Shvartsman, "Robust emulation of shared memory
+//!   range's tombstones may have been purged. If the put is untouched, it restarts with a version
+//!   above the floor.
+//! - **The put is hidden.** A node with a fast clock wrote the key earlier, and left a *version
+//!   from the future*. The highest version wins, so reads would return that write instead of the
+//!   put. The put waits for a quorum of replies and restarts above the highest version in them, so
+//!   it is ordered without any clock (Lynch and Shvartsman, "Robust emulation of shared memory
 //!   using dynamic quorum-acknowledged broadcasts", 1997).
 //! - **The put is outvoted.** A concurrent compare-and-set has prepared a higher Paxos ballot, and
 //!   may not have seen the put. The driver reruns the put through Paxos (`update.rs`).
@@ -54,13 +56,12 @@ pub struct Put {
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
     /// The number of restarts with a higher version.
-    new_versions: u8,
+    restarts: u8,
     /// Versions later than this count as being from the future.
     horizon: Time,
     /// Set if a version from the future hides the put's current version.
     is_hidden: bool,
-    /// Set once the put has restarted above a quorum's versions. A slightly newer version is then a
-    /// concurrent put.
+    /// Set once a hidden put has asked for a version above all that a quorum has reported.
     is_above_quorum: bool,
     /// Set once the first retry interval has passed.
     has_waited: bool,
@@ -76,6 +77,7 @@ enum PutState {
     AwaitingVersion,
     /// The client knows that the put is stored. Replies may still arrive.
     Answered,
+    /// Nothing more is sent, and no more hints are kept.
     Closed,
 }
 
@@ -102,7 +104,7 @@ impl Operation {
             replan: PendingReplan::default(),
             state: PutState::Open,
             timed_out: false,
-            new_versions: 0,
+            restarts: 0,
             horizon: Time::NEVER,
             is_hidden: false,
             is_above_quorum: false,
@@ -133,7 +135,7 @@ impl Operation {
         if put.state == PutState::AwaitingVersion {
             put.write.restart(put.write.progress.plan, version);
             put.state = PutState::Open;
-            put.new_versions += 1;
+            put.restarts += 1;
             put.is_hidden = false;
         }
     }
@@ -141,9 +143,8 @@ impl Operation {
     /// Continues the put under a newer plan, with the same version. An older plan is ignored.
     ///
     /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop
-    /// replies to earlier sends. They are kept only if the plan has the next epoch and no replica
-    /// has been restored since (`may_keep_answers`). When new owners take over, an old owner must
-    /// also have acknowledged.
+    /// replies to earlier sends. [`QuorumWrite::replan`] decides that. Pass `false` for
+    /// `may_keep_answers` if a replica may have been restored, and so lost what it acknowledged.
     pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let put = self.as_put();
         if plan.epoch <= put.write.progress.plan.epoch {
@@ -153,15 +154,17 @@ impl Operation {
         put.write.replan(plan, may_keep_answers)
     }
 
-    /// Like [`Operation::replan_put`], but restarts with `version`, because a `clear` in the new
-    /// topology covers the old version. The driver must drop replies to earlier sends.
+    /// Like [`Operation::replan_put`], but restarts with `version`. Call it if the new topology
+    /// records a `clear` that deletes all versions up to and including the put's. The driver must
+    /// drop replies to earlier sends.
     pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
         let put = self.as_put();
         if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
             put.replan.adopt(plan.epoch);
             put.write.restart(plan, version);
         } else {
-            self.replan_put(plan, true);
+            let may_keep_answers = true;
+            self.replan_put(plan, may_keep_answers);
         }
     }
 
@@ -214,7 +217,8 @@ impl Put {
     /// Asks for hints for the replicas that are believed dead, then reports success.
     #[inline]
     fn answer(&mut self) -> Step<'static> {
-        if let Some(target) = self.write.next_hint(false) {
+        let is_over = false;
+        if let Some(target) = self.write.next_hint(is_over) {
             return Step::Hint { target };
         }
 
@@ -230,10 +234,11 @@ impl Put {
         if let Some(step) = self.replan_if_outdated() {
             return step;
         }
-        if !self.timed_out && !self.write.progress.is_quiet() {
+        let is_over = self.timed_out || self.write.progress.is_quiet();
+        if !is_over {
             return Step::Wait;
         }
-        if let Some(target) = self.write.next_hint(true) {
+        if let Some(target) = self.write.next_hint(is_over) {
             return Step::Hint { target };
         }
 
@@ -241,8 +246,8 @@ impl Put {
         Step::Drained
     }
 
-    /// Checks a put that has not won for the rare cases. Returns `None` if it should keep sending
-    /// and waiting.
+    /// Handles the rare cases and the failure of a put that has not succeeded. Returns `None` if
+    /// the put should keep sending and waiting.
     ///
     /// Replanning precedes giving up, because the put may still succeed under the new topology.
     #[inline]
@@ -275,8 +280,8 @@ impl Put {
     /// Hands the put over to Paxos if a higher ballot keeps it from its quorum.
     #[inline]
     fn close_if_outvoted(&mut self, verdict: VoteResult) -> Option<Step<'static>> {
-        // Replicas with a higher ballot do not count. The others get one retry interval to form a
-        // quorum without them.
+        // A replica that replies with a higher ballot does not count. While the other replicas can
+        // still form a quorum, they get one retry interval to do so.
         if verdict != VoteResult::Lost && !self.has_waited {
             return None;
         }
@@ -292,11 +297,12 @@ impl Put {
     /// Asks for a version above the version from the future that hides the put.
     #[inline]
     fn restart_if_hidden(&mut self) -> Option<Step<'static>> {
-        if !self.is_hidden || !self.may_start_over() {
+        if !self.is_hidden || !self.may_restart() {
             return None;
         }
+        // `on_reply` has recorded the version from the future as a floor.
         let floor = self.write.floor?;
-        // Fewer replicas than a quorum might all lack the highest version.
+        // Wait for a quorum, because fewer replicas might all lack the highest version.
         if !self.write.has_quorum_of_replies() {
             return None;
         }
@@ -310,17 +316,19 @@ impl Put {
         Some(Step::NewVersion { above })
     }
 
-    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding
-    /// replies may still improve the outcome.
+    /// Ends a put that has timed out, or whose version cannot reach a quorum. An untouched put that
+    /// a floor has refused restarts instead. Returns `None` if outstanding replies may still
+    /// improve the outcome.
     fn give_up(&mut self) -> Option<Step<'static>> {
-        // Wait for a quorum of replies. On a busy key, a version chosen from a minority would keep
-        // being overtaken.
-        if self.is_hidden && self.may_start_over() && self.write.can_win_above_floor() {
+        // Leave a hidden put to `restart_if_hidden`, which waits for a quorum of replies. On a busy
+        // key, a version chosen from a minority would keep being overtaken.
+        if self.is_hidden && self.may_restart() && self.write.can_win_above_floor() {
             return None;
         }
 
-        // A replica may have applied the put, so wait: a refusal may still prove otherwise, or a
-        // retry may get past the floor. Either is better than an indeterminate outcome.
+        // If a replica may have applied the put, giving up makes it indeterminate. So wait while a
+        // better outcome is possible: all pending replicas may refuse the put, which leaves it
+        // untouched, or a replica whose floor has refused it may acknowledge a resend.
         let is_untouched = self.write.is_untouched();
         if !is_untouched
             && !self.timed_out
@@ -329,10 +337,10 @@ impl Put {
             return None;
         }
 
-        // Only a put that nobody has applied takes a new version here. Otherwise it could take
-        // effect twice.
-        let may_retry = is_untouched && self.may_start_over();
-        if may_retry
+        // Restart above a floor, but only if the put is untouched. Otherwise it could take effect
+        // twice, once under each version.
+        if is_untouched
+            && self.may_restart()
             && self.write.can_win_above_floor()
             && let Some(above) = self.write.floor
         {
@@ -340,9 +348,10 @@ impl Put {
             return Some(Step::NewVersion { above });
         }
 
-        // A put that no replica applied is about to be reported as failed, so no hint may deliver
-        // it later.
-        if let Some(target) = self.write.next_hint(true)
+        // Keep hints only for an indeterminate put. An untouched put is about to be reported as
+        // failed, so no hint may deliver it later.
+        let is_over = true;
+        if let Some(target) = self.write.next_hint(is_over)
             && !is_untouched
         {
             return Some(Step::Hint { target });
@@ -356,15 +365,16 @@ impl Put {
         Some(Step::Answer(outcome))
     }
 
-    fn may_start_over(&self) -> bool {
-        self.state == PutState::Open && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS
+    /// Returns `true` if the put may ask for another version.
+    fn may_restart(&self) -> bool {
+        self.state == PutState::Open && !self.timed_out && self.restarts < MAX_NEW_VERSIONS
     }
 
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
         if let Some(floor) = self.future_version_in(&answer) {
-            // Treat this like a refusal by a floor: the replica has not applied the put, but
-            // accepts a higher version.
+            // The reply shows that the put is hidden. Treat it like a refusal by a floor: the
+            // replica has not applied the put, but accepts a higher version.
             answer = Err(Refusal::BelowFloor { floor });
             self.is_hidden = true;
             self.write.floor = self.write.floor.max(Some(floor));
@@ -379,8 +389,12 @@ impl Put {
         let put_version = self.write.version;
         let version = match *answer {
             Ok(Reply::Stored { newer: Some(newer), .. }) => {
-                // Once the put is above a quorum, a slightly newer version is a concurrent put.
-                if self.is_above_quorum && !is_from_future(newer, put_version.time) {
+                // A hidden put that has restarted has a version from the future itself, and so has
+                // a concurrent put that did the same. That put may win. Only a version far ahead of
+                // this put's own hides it again.
+                let is_concurrent_put =
+                    self.is_above_quorum && !is_from_future(newer, put_version.time);
+                if is_concurrent_put {
                     return None;
                 }
                 newer

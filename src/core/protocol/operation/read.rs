@@ -23,6 +23,13 @@
 //! | yes | yes | its version already counts towards the quorum, and its value is being fetched |
 //!
 //! The read is complete once a quorum has replied and the value of the newest version has arrived.
+//! During a ring change the plan may have two replica *sets*, the current and the next owners, and
+//! each needs its own quorum. The get calls, in this order:
+//!
+//! 1. [`QuorumRead::ask_quorum`] to choose replicas, and [`QuorumRead::poll`] to get the requests.
+//! 2. `on_version`, `on_value` or `on_refusal` for each reply, or `widen` if replies are overdue.
+//! 3. [`QuorumRead::ensure_value`] once a quorum has replied, until it returns `true`.
+//! 4. [`QuorumRead::finish`] to get the newest entry.
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
 use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Sent};
@@ -82,14 +89,14 @@ impl ReplicaProgress<Vote> {
         self.vote.wants_value && self.is_pending()
     }
 
-    /// Returns `true` if the replica has answered with `version`.
+    /// Returns `true` if the replica has replied with `version`, where `None` means no entry.
     fn has_version(&self, version: Option<Version>) -> bool {
         self.vote.has_replied && self.vote.version == version.unwrap_or(Version::ZERO)
     }
 }
 
 impl QuorumRead {
-    /// Creates a read in which every replica is idle.
+    /// Creates a read in which every replica is idle. The `absent` replicas are believed dead.
     #[inline]
     pub fn new(
         ReadPlan { epoch, current, next, .. }: ReadPlan,
@@ -113,7 +120,10 @@ impl QuorumRead {
     /// Returns the next message to send, or [`Step::Wait`].
     #[inline]
     pub fn poll(&mut self) -> Step<'_> {
-        let Some(replica) = self.progress.next_send(true) else { return Step::Wait };
+        let may_ask_new_replicas = true;
+        let Some(replica) = self.progress.next_send(may_ask_new_replicas) else {
+            return Step::Wait;
+        };
         let epoch = self.progress.plan.epoch;
         let key = self.key.clone();
         let request = if replica.vote.wants_value {
@@ -139,8 +149,11 @@ impl QuorumRead {
         });
     }
 
-    /// Asks idle replicas until each set has a quorum of replicas that `is_expected` to answer. It
-    /// asks in preference order, those believed dead last, and only the first for the value.
+    /// Asks idle replicas until each set can reach its quorum. `is_expected` selects the replicas
+    /// that already count, because they have replied or are expected to.
+    ///
+    /// Replicas are asked in preference order, those believed dead last. With `wants_value` the
+    /// first one is asked for the value.
     fn fill_quorum(
         &mut self,
         mut wants_value: bool,
@@ -153,8 +166,8 @@ impl QuorumRead {
             let expected_votes = members.filter(|replica| is_expected(replica)).count();
             let mut missing_votes = usize::from(set.need).saturating_sub(expected_votes);
 
-            // The second pass over the set reaches the replicas that are believed dead: the others
-            // are no longer idle.
+            // Go through the live replicas, then through the whole set. By then the live ones are
+            // no longer idle, so the second pass asks only replicas that are believed dead.
             let alive = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
             for node in alive.chain(set.replicas.as_slice()) {
                 if missing_votes == 0 {
@@ -189,13 +202,15 @@ impl QuorumRead {
         }
 
         // The replica that was asked for the value may be dead, so one more is asked for it.
-        // Silent replicas do not count towards the quorum here, only those that have replied and
-        // those that this hedge adds.
-        let idle = self.progress.nodes(|replica| replica.state == Idle);
-        self.fill_quorum(!self.has_value_reply, |replica| {
-            replica.state == Done || (replica.state == Due && idle.contains(replica.node))
+        let wants_value = !self.has_value_reply;
+
+        // Fill the quorum as if the silent replicas will never reply. The retry has made them `Due`
+        // again, but unlike the replicas that this hedge adds, they were not idle before.
+        let idle_before = self.progress.nodes(|replica| replica.state == Idle);
+        self.fill_quorum(wants_value, |replica| {
+            replica.state == Done || (replica.state == Due && idle_before.contains(replica.node))
         });
-        self.progress.nodes(|replica| replica.state == Idle) != idle
+        self.progress.nodes(|replica| replica.state == Idle) != idle_before
     }
 
     /// Returns each replica that has answered, with its version. A version at or below the floor
@@ -248,8 +263,8 @@ impl QuorumRead {
     }
 
     /// Discards the votes of replicas that reported the newest version but do not send its value.
-    /// This is safe if the others form a quorum, because any quorum gives the same guarantee.
-    /// Returns `false` if they do not.
+    /// This is safe if the replicas with older versions form a quorum, because any quorum gives the
+    /// same guarantee. Otherwise it discards nothing, and returns `false`.
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self
@@ -270,17 +285,21 @@ impl QuorumRead {
         true
     }
 
-    /// Discards the replies with newer versions, if the other replicas agree on an entry that can
-    /// be returned as it is: they are a read quorum and a quorum of `write`, and `ballot` does not
-    /// outvote it. This is safe, because the network could have lost the discarded replies.
+    /// Falls back to an older entry if that needs no write-back, and discards the replies with
+    /// newer versions. Returns `false` if nothing was discarded.
     ///
-    /// Returns `false` if nothing was discarded.
+    /// For example, A has replied with version 1 and B is slow, so a hedge asks C, which has
+    /// version 2. Then B replies with version 1 too. A and B are a quorum that agrees, so the get
+    /// can ignore C. That is safe, because the network could have lost C's reply.
+    ///
+    /// `write` is the plan of the write-back. `ballot` is the highest Paxos ballot in the replies:
+    /// an update with a ballot above the entry may be about to write without having seen the entry.
     pub fn fall_back(&mut self, write: &WritePlan, ballot: Version) -> bool {
         let Some((entry, sender)) = self.oldest.as_deref().or(self.best.as_ref()) else {
             return false;
         };
         let version = entry.version;
-        let is_newest = Some(version) >= self.newest();
+        let is_newest = self.newest().is_none_or(|newest| version >= newest);
         let is_deleted = version <= self.floor;
         let is_outvoted = version < ballot;
         if is_newest || is_deleted || is_outvoted {
@@ -348,7 +367,8 @@ impl QuorumRead {
         }
     }
 
-    /// Records the version of a replica that was asked.
+    /// Records the version of a replica that was asked, or `None` if it has no entry. `with_value`
+    /// is true for a `Reply::Value`, and false for a `Reply::Version`.
     #[inline]
     pub fn on_version(
         &mut self,
@@ -359,16 +379,17 @@ impl QuorumRead {
     ) {
         let Some(replica) = self.progress.get_mut(from) else { return };
 
-        // A floor proves a delete only at a replica that lacks the key. An entry at or below it
-        // must not be returned.
+        // If a replica lacks the key, its floor proves that all versions up to the floor were
+        // deleted. The get must not return such a version, even if another replica still has it.
         if version.is_none() {
             self.floor = self.floor.max(floor);
         }
         self.best.take_if(|(best, _)| best.version <= self.floor);
 
-        // An older version usually means a reordered reply, and is ignored. The reply to a fetch is
-        // the exception: the replica may have dropped the entry since. Trusting it is safe, because
-        // it was sent after the get began.
+        // If a replica reports an older version than before, its replies were probably reordered,
+        // so the newer version stays. The reply to a fetch is the exception, because the replica
+        // may have dropped the entry since it reported the version. Trusting that reply is safe,
+        // because it was sent after the get began.
         let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
         replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
@@ -413,7 +434,7 @@ impl QuorumRead {
         self.recount();
     }
 
-    /// Treats `version` as deleted.
+    /// Treats `version` as deleted: the replicas that reported it now count as having no entry.
     pub fn forget(&mut self, version: Version) {
         for replica in self.progress.iter_mut() {
             if replica.vote.version == version {

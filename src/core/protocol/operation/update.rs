@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The first retry skips the backoff, as does one in a new epoch. An update that gives up becomes
-//! `Closed`.
+//! `Closed`. The *driver* is the coordinator code that polls the update, supplies its ballots and
+//! sends its requests.
 //!
 //! The protocol is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs",
 //! 2018). Each attempt takes a new version as its *ballot*, and needs a majority twice:
@@ -23,9 +24,11 @@
 //! [outvoted](Step::Outvoted), and may continue as an update.
 //!
 //! # Retries
-//! Another update may still adopt a failed accept, so a blind retry could apply a change twice. The
-//! next attempt therefore looks for its earlier ballots in the entry's [`Lineage`], the list of its
-//! most recent write ids. If the list is too short to tell, the outcome is indeterminate.
+//! Suppose that an increment's accept reaches only one replica. Another update may read that entry
+//! and build on it, so a blind retry would increment twice. Each entry that an update writes
+//! therefore has a [`Lineage`]: the *ids* of the key's most recent writes, each the version at
+//! which a write was first sent. A retry looks there for the ids of its earlier attempts. If
+//! the lineage is too short to tell, the outcome is indeterminate.
 //!
 //! # Caveats
 //! Two coordinators can outvote each other until their deadlines. To make that rare they back off
@@ -53,9 +56,10 @@ pub enum Goal {
     Change { change: KeyChange, expires: Option<Time> },
     /// A put that was outvoted. Replicas may have its entry already.
     Put(Entry),
-    /// A transaction step. It is idempotent, so a missing lineage never makes it indeterminate.
+    /// A transaction's change to the key's *intent*, its pending write. The change is idempotent,
+    /// so a retry need not look for earlier attempts.
     Intent(IntentChange),
-    /// A get that this `ballot` has outvoted.
+    /// A get that was outvoted, because a replica had `ballot`, which is above the version read.
     Get { ballot: Version },
 }
 
@@ -78,25 +82,29 @@ pub struct Update {
     goal: Goal,
     /// The id and the value of each write that was sent, the oldest first.
     sent_writes: Vec<(Version, Option<Value>)>,
-    round: Round,
+    phase: Phase,
+    /// The ballot of the current attempt.
     ballot: Version,
-    /// The highest version that was seen. The next ballot must be above it.
-    highest: Version,
+    /// The highest version or ballot seen so far. The next ballot must be above it.
+    highest_seen: Version,
     /// The number of attempts that were outvoted.
     lost_attempts: u32,
     /// See [`Operation::give_way`].
     gives_way: bool,
-    /// The start of the last prepare, and the shortest time that a prepare took to reach a
-    /// majority.
+    /// The start of the last prepare.
     prepared_at: Time,
+    /// The shortest time that a prepare took to reach a majority.
     round_trip: Option<Duration>,
     progress: ProgressTracker,
-    /// The request of the current round.
+    /// The request of the current phase.
     request: Option<Request>,
+    /// A newer topology that a replica has sent, for the driver to adopt.
     replan: PendingReplan,
-    /// The monotonic time, and the time used for TTLs.
+    /// The monotonic time.
     now: Time,
+    /// The time used for TTLs.
     expiry_clock: Time,
+    /// The time of the next resend, or the end of the backoff.
     retry_at: Time,
     /// The time after which a silent replica is asked again.
     retry_every: Duration,
@@ -104,22 +112,25 @@ pub struct Update {
 }
 
 #[derive(Debug)]
-enum Round {
+enum Phase {
     /// Waiting for [`Operation::begin`].
     Queued,
     /// Outvoted, and waiting until `retry_at`.
     BackingOff,
     /// Waiting for the driver to supply a ballot.
     NeedsBallot,
-    /// `newest` is the newest entry among the votes, and `floor` the highest floor of a voter
-    /// without an entry.
+    /// Collecting votes for the ballot, along with the replicas' entries.
     Prepare {
+        /// The newest entry among the votes.
         newest: Option<Entry>,
+        /// The highest floor among the votes. A replica without an entry reports its *floor*: the
+        /// version up to which the key counts as deleted.
         floor: Version,
     },
-    /// `is_announced` is set once the driver knows the entry.
+    /// Collecting votes for the new entry.
     Accept {
         effect: Effect,
+        /// True once [`Step::Propose`] has shown the entry to the driver.
         is_announced: bool,
     },
     /// The client has its answer. Replies may still arrive.
@@ -128,9 +139,9 @@ enum Round {
 }
 
 impl Operation {
-    /// Creates an update, which waits for [`Operation::begin`]. Each set of `plan` must need a
-    /// majority. Replicas that are `absent` (believed dead) are asked only if the others are
-    /// silent.
+    /// Creates an update, which waits for [`Operation::begin`]. `plan` must require a majority of
+    /// the key's replicas, and during a ring change also of its next replicas. Replicas that are
+    /// `absent` (believed dead) are asked only if the others are silent.
     pub(crate) fn update(
         plan: WritePlan,
         key: Key,
@@ -143,19 +154,19 @@ impl Operation {
         } else {
             Vec::new()
         };
-        let highest = match &goal {
+        let highest_seen = match &goal {
             Goal::Put(entry) => entry.version,
-            // If only a minority has that ballot, a lower one could win, and the next get would be
-            // outvoted again.
+            // Start above the ballot that outvoted the get. If only a minority has that ballot, the
+            // update could succeed below it, but the next get would then be outvoted again.
             Goal::Get { ballot } => *ballot,
             Goal::Change { .. } | Goal::Intent(_) => Version::ZERO,
         };
         Operation::Update(Box::new(Update {
             key,
             goal,
-            highest,
+            highest_seen,
             sent_writes,
-            round: Round::Queued,
+            phase: Phase::Queued,
             ballot: Version::ZERO,
             lost_attempts: 0,
             gives_way: false,
@@ -175,14 +186,14 @@ impl Operation {
     /// Lets an update make its first attempt.
     pub(crate) fn begin(&mut self) {
         if let Operation::Update(update) = self
-            && matches!(update.round, Round::Queued)
+            && matches!(update.phase, Phase::Queued)
         {
-            update.round = Round::NeedsBallot;
+            update.phase = Phase::NeedsBallot;
         }
     }
 
-    /// Makes an update end as [`Outcome::Contended`] instead of backing off. Clean-up uses this,
-    /// because its competitor is either a client or another node doing the same work.
+    /// Makes an update end as [`Outcome::Contended`] instead of backing off. Background clean-up
+    /// uses this, because its competitor is either a client or another node doing the same work.
     pub(crate) fn give_way(&mut self) {
         if let Operation::Update(update) = self {
             update.gives_way = true;
@@ -208,39 +219,42 @@ impl Operation {
         };
         update.ballot = ballot;
         update.prepared_at = update.now;
-        update.highest = update.highest.max(ballot);
+        update.highest_seen = update.highest_seen.max(ballot);
         update.replan.adopt(plan.epoch);
-        update.round = Round::Prepare { newest: None, floor: Version::ZERO };
-        update.send(plan, Request::Prepare { epoch: plan.epoch, key: update.key.clone(), ballot });
+        update.phase = Phase::Prepare { newest: None, floor: Version::ZERO };
+        let request = Request::Prepare { epoch: plan.epoch, key: update.key.clone(), ballot };
+        update.ask_replicas(plan, request);
     }
 
     /// Restarts an update after an epoch change, because votes do not carry over between epochs.
     pub(crate) fn replan_update(&mut self) {
         if let Operation::Update(update) = self
-            && update.is_asking()
+            && update.is_collecting_votes()
         {
-            update.round = Round::NeedsBallot;
+            update.phase = Phase::NeedsBallot;
         }
     }
 
     /// Returns the effect of an update that has answered with [`Outcome::Stored`].
     pub(crate) fn effect(&self) -> Option<&Effect> {
         let Operation::Update(update) = self else { return None };
-        if let Round::Answered(effect) = &update.round { Some(effect) } else { None }
+        if let Phase::Answered(effect) = &update.phase { Some(effect) } else { None }
     }
 }
 
 impl Update {
+    /// Moves to the next phase if the votes or the deadline call for it, and returns the driver's
+    /// next step.
     pub(super) fn poll(&mut self) -> Step<'_> {
         let is_late = self.now >= self.deadline;
         let verdict = self.progress.tally.verdict();
 
         // An accepted update succeeds even at its deadline, so check for success first.
-        match &self.round {
-            Round::Closed => return Step::Drained,
-            Round::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
-            Round::Answered(_) => return self.next_send(),
-            Round::Accept { effect, .. } if verdict == VoteResult::Won => {
+        match &self.phase {
+            Phase::Closed => return Step::Drained,
+            Phase::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
+            Phase::Answered(_) => return self.next_send(),
+            Phase::Accept { effect, .. } if verdict == VoteResult::Won => {
                 return self.answer(effect.clone());
             }
             _ => {}
@@ -252,23 +266,24 @@ impl Update {
             return Step::Replan(topology);
         }
 
-        // If the votes have decided the current round, move on to the next one.
-        match (&self.round, verdict) {
-            (Round::Prepare { newest, floor }, VoteResult::Won) => {
-                // An entry that a voter's floor covers was deleted, and its tombstone purged.
+        // If the votes have decided the current phase, move on to the next one.
+        match (&self.phase, verdict) {
+            (Phase::Prepare { newest, floor }, VoteResult::Won) => {
+                // An entry at or below another replica's floor is stale: the key was deleted, and
+                // that replica has purged the tombstone.
                 let newest = match newest {
                     Some(entry) if entry.version > *floor => Some(entry.clone()),
                     _ => None,
                 };
                 let Some((entry, effect)) = self.decide(newest, *floor) else {
-                    self.round = Round::Closed;
+                    self.phase = Phase::Closed;
                     return Step::Answer(Outcome::Contended { may_have_written: true });
                 };
                 self.start_accept(entry, effect);
             }
-            (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
+            (Phase::Prepare { .. } | Phase::Accept { .. }, VoteResult::Lost) => {
                 // A higher ballot helps only if a majority remains after the permanent failures.
-                if self.is_refused() {
+                if self.lacks_replicas() {
                     return self.give_up();
                 }
                 self.back_off();
@@ -276,30 +291,30 @@ impl Update {
             _ => {}
         }
 
-        self.poll_round()
+        self.poll_phase()
     }
 
-    /// Returns the step that the current round needs from the driver.
-    fn poll_round(&mut self) -> Step<'_> {
-        match &mut self.round {
-            Round::NeedsBallot => Step::NewBallot { above: self.highest },
-            Round::BackingOff if self.gives_way => self.give_up(),
+    /// Returns the step that the current phase needs from the driver.
+    fn poll_phase(&mut self) -> Step<'_> {
+        match &mut self.phase {
+            Phase::NeedsBallot => Step::NewBallot { above: self.highest_seen },
+            Phase::BackingOff if self.gives_way => self.give_up(),
             // The driver learns the entry before any replica does.
-            Round::Accept { is_announced, .. } if !*is_announced => {
+            Phase::Accept { is_announced, .. } if !*is_announced => {
                 *is_announced = true;
                 let Some(Request::Put { entry, .. }) = &self.request else {
                     unreachable!("an accept is a put")
                 };
                 Step::Propose(entry.clone())
             }
-            Round::Prepare { .. } | Round::Accept { .. } => self.next_send(),
+            Phase::Prepare { .. } | Phase::Accept { .. } => self.next_send(),
             _ => Step::Wait,
         }
     }
 
     /// Ends an accept that has reached a majority.
     fn answer(&mut self, effect: Effect) -> Step<'static> {
-        self.round = Round::Answered(effect);
+        self.phase = Phase::Answered(effect);
         let acks = self.progress.acks;
         Step::Answer(Outcome::Stored { version: self.ballot, acks, newer: None })
     }
@@ -315,19 +330,21 @@ impl Update {
         let plan = self.progress.plan;
         let key = self.key.clone();
         self.allow_time_for(&entry);
-        self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
-        self.round = Round::Accept { effect, is_announced: false };
+        let request = Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept };
+        self.ask_replicas(plan, request);
+        self.phase = Phase::Accept { effect, is_announced: false };
     }
 
     fn next_send(&mut self) -> Step<'_> {
-        match (self.progress.next_send(true), &self.request) {
+        let may_ask_new_replicas = true;
+        match (self.progress.next_send(may_ask_new_replicas), &self.request) {
             (Some(replica), Some(request)) => replica.step(request),
             _ => Step::Wait,
         }
     }
 
-    /// Begins a round: schedules `request` for the replicas that are not believed dead.
-    fn send(&mut self, plan: WritePlan, request: Request) {
+    /// Begins a prepare or an accept: schedules `request` for the replicas not believed dead.
+    fn ask_replicas(&mut self, plan: WritePlan, request: Request) {
         // A replica that has just answered is alive, whatever the driver believed.
         let believed_dead = self.progress.absent.as_slice().iter().copied();
         let absent: NodeList =
@@ -353,13 +370,14 @@ impl Update {
     /// Computes the entry to write over `newest`, and the effect for the client. Returns `None` if
     /// it cannot tell whether an earlier attempt took effect.
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
-        // A plain put has no lineage, so a new one begins at its version.
-        let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
+        // A plain put has no lineage, so start one with the put's version as its only id. A missing
+        // key is treated as a tombstone at the floor.
+        let is_plain_put = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::new(old.version));
 
-        // A coordinator with a slower clock must not see a value that this update has found
-        // expired.
+        // Remove an expired value. Otherwise a coordinator with a slower clock could still read it
+        // after this update has found it expired.
         if old.visible(self.expiry_clock).is_none() {
             old = old.without_value();
         }
@@ -380,10 +398,11 @@ impl Update {
         if let Some((id, value)) = self.sent_writes.first()
             && !lineage.reaches(*id)
         {
-            // A put does not depend on the old value, so it can count as overwritten by a newer
-            // plain put. That does not hold for a put from the future, which may have been
-            // acknowledged long before this one began.
-            let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
+            // If our goal is a put and the key holds a newer plain put, it makes no difference: our
+            // put counts as written and then overwritten. But if the other put's version is far
+            // ahead of our clock, that put may have been acknowledged long before ours began, and
+            // so cannot have overwritten it.
+            let is_overwritten = is_plain_put && !is_from_future(old.version, self.expiry_clock);
             if is_overwritten && matches!(self.goal, Goal::Put(_)) {
                 return Some((unchanged, Effect::Written { id: *id, value: value.clone() }));
             }
@@ -429,7 +448,7 @@ impl Update {
     /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have
     /// been too low.
     fn back_off(&mut self) {
-        self.round = if self.lost_attempts == 0 { Round::NeedsBallot } else { Round::BackingOff };
+        self.phase = if self.lost_attempts == 0 { Phase::NeedsBallot } else { Phase::BackingOff };
         self.lost_attempts += 1;
 
         // No two coordinators have the same ballot, so its hash is as good as a random number.
@@ -448,27 +467,28 @@ impl Update {
     /// Answers the client without a majority, and says why there was none.
     fn give_up(&mut self) -> Step<'static> {
         let may_have_written = !self.sent_writes.is_empty();
-        let is_asking = self.is_asking();
-        let is_refused = self.is_refused();
-        let is_waiting_for_others =
-            matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
-        self.round = Round::Closed;
+        let is_collecting_votes = self.is_collecting_votes();
+        let lacks_replicas = self.lacks_replicas();
+        let is_contended =
+            matches!(self.phase, Phase::Queued | Phase::BackingOff) || self.is_outvoted();
+        self.phase = Phase::Closed;
 
         // Blame contention if other updates were in the way, or if no request was ever sent.
-        let has_never_asked = !is_asking && self.request.is_none();
-        if (is_waiting_for_others && !is_refused) || has_never_asked {
+        let has_never_asked = !is_collecting_votes && self.request.is_none();
+        if (is_contended && !lacks_replicas) || has_never_asked {
             return Step::Answer(Outcome::Contended { may_have_written });
         }
 
-        // A write that was sent may still take effect. A get that times out ends like a plain get.
+        // A write that was sent may still take effect. A get that times out is `Indeterminate` too,
+        // as it would be without the update.
         let mut missing = self.progress.missing(|replica| replica.state != Done);
-        let is_timed_out_get = matches!(self.goal, Goal::Get { .. }) && !is_refused;
+        let is_timed_out_get = matches!(self.goal, Goal::Get { .. }) && !lacks_replicas;
         if may_have_written || is_timed_out_get {
             return Step::Answer(Outcome::Indeterminate(missing));
         }
 
         // Unless refusals have ended the update early, the silent replicas ran out of time.
-        if !is_refused {
+        if !lacks_replicas {
             for (_, reason) in &mut missing.missing {
                 if *reason == NoAnswer {
                     *reason = TimedOut;
@@ -478,23 +498,26 @@ impl Update {
         Step::Answer(Outcome::Failed(missing))
     }
 
+    /// Returns the replicas whose votes are missing; `None` unless the update is waiting for them.
     pub(super) fn missing(&self) -> Option<MissingReplicas> {
-        if !self.is_asking() || self.is_outvoted() {
+        if !self.is_collecting_votes() || self.is_outvoted() {
             return None;
         }
         Some(self.progress.missing(|replica| replica.state != Done))
     }
 
     /// Returns `true` if a prepare or an accept is collecting votes.
-    fn is_asking(&self) -> bool {
-        matches!(self.round, Round::Prepare { .. } | Round::Accept { .. })
+    fn is_collecting_votes(&self) -> bool {
+        matches!(self.phase, Phase::Prepare { .. } | Phase::Accept { .. })
     }
 
     /// Returns `true` if so many replicas have failed that no ballot can reach a majority.
-    fn is_refused(&self) -> bool {
+    fn lacks_replicas(&self) -> bool {
+        // This tally counts only the failed replicas, not those that have outvoted the attempt.
         self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost
     }
 
+    /// Returns `true` if any replica has rejected the current ballot as too low.
     fn is_outvoted(&self) -> bool {
         self.progress.iter().any(|replica| replica.state == Outvoted)
     }
@@ -506,11 +529,11 @@ impl Update {
         }
     }
 
-    /// Counts a reply for or against the ballot, if it belongs to the current round.
+    /// Counts a reply for or against the ballot, if it belongs to the current phase.
     fn on_vote(&mut self, from: NodeId, reply: Reply) {
         // Even a reply that does not count shows how large the entry is.
         if let Reply::Value { entry: Some(entry), .. } = &reply
-            && matches!(self.round, Round::Prepare { .. })
+            && matches!(self.phase, Phase::Prepare { .. })
         {
             self.allow_time_for(entry);
         }
@@ -519,16 +542,17 @@ impl Update {
         if !replica.is_pending() {
             return;
         }
-        // The driver's attempt numbers wrap around, so also reject replies that predate our ballot.
+        // The driver drops replies to earlier attempts, but it tells them apart by a number that
+        // wraps around. So check the reply's ballot too.
         if predates(&reply, self.ballot) {
             return;
         }
 
         // `rival` is the version that our ballot must reach for this reply to count as a vote.
-        let rival = match (reply, &mut self.round) {
+        let rival = match (reply, &mut self.phase) {
             (
                 Reply::Value { entry, floor: replica_floor, ballot, .. },
-                Round::Prepare { newest, floor },
+                Phase::Prepare { newest, floor },
             ) => {
                 let stored = match &entry {
                     Some(entry) => entry.version,
@@ -547,9 +571,9 @@ impl Update {
                 }
                 rival
             }
-            (Reply::Stored { ballot, .. }, Round::Accept { .. } | Round::Answered(_)) => ballot,
+            (Reply::Stored { ballot, .. }, Phase::Accept { .. } | Phase::Answered(_)) => ballot,
             (Reply::Fenced { epoch, .. }, _) => return self.progress.on_fenced(from, epoch),
-            // The reply belongs to another round.
+            // The reply belongs to another phase.
             _ => return,
         };
 
@@ -559,7 +583,7 @@ impl Update {
             self.progress.tally.ack(from);
         } else {
             replica.state = Outvoted;
-            self.highest = self.highest.max(rival);
+            self.highest_seen = self.highest_seen.max(rival);
             self.progress.tally.fail(from);
         }
     }
@@ -575,9 +599,10 @@ impl Update {
             // A ballot above the floor can still succeed.
             Refusal::BelowFloor { floor } => {
                 replica.state = Outvoted;
-                self.highest = self.highest.max(floor);
+                self.highest_seen = self.highest_seen.max(floor);
                 self.progress.tally.fail(from);
             }
+            // The replica has an older topology than our plan, or a newer one.
             Refusal::Behind { epoch } if epoch < plan_epoch => replica.on_behind(),
             Refusal::Stale { topology } if topology.epoch() > plan_epoch => {
                 replica.state = Outdated;
@@ -596,7 +621,7 @@ impl Update {
     }
 
     pub(super) fn wake_at(&self) -> Time {
-        if matches!(self.round, Round::Answered(_)) {
+        if matches!(self.phase, Phase::Answered(_)) {
             self.deadline
         } else {
             self.retry_at.min(self.deadline)
@@ -605,7 +630,8 @@ impl Update {
 
     pub(super) fn on_time(&mut self, now: Time) {
         self.now = now;
-        // The driver may end an update early, by passing its deadline as the current time.
+        // The driver may end an update early, by passing its deadline as the current time. Zero the
+        // deadline, so that it remains past when `set_clocks` restores the true time.
         if now >= self.deadline {
             self.deadline = Time(0);
         }
@@ -613,12 +639,12 @@ impl Update {
             return;
         }
 
-        match self.round {
-            Round::BackingOff => self.round = Round::NeedsBallot,
-            // This attempt now depends on the silent replicas, whereas a higher ballot could
-            // succeed without them.
-            Round::Prepare { .. } | Round::Accept { .. } if self.is_outvoted() => self.back_off(),
-            Round::Prepare { .. } | Round::Accept { .. } => {
+        match self.phase {
+            Phase::BackingOff => self.phase = Phase::NeedsBallot,
+            // Some replicas have outvoted this attempt, and others are silent. Instead of waiting
+            // for the silent ones, retry with a higher ballot, which may succeed without them.
+            Phase::Prepare { .. } | Phase::Accept { .. } if self.is_outvoted() => self.back_off(),
+            Phase::Prepare { .. } | Phase::Accept { .. } => {
                 self.progress.retry();
                 self.progress.set_state(Due, |replica| replica.state == Idle);
                 self.retry_at = now + self.retry_every;

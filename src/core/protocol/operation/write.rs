@@ -1,7 +1,12 @@
 //! Sends one entry to the replicas of a write plan, for a put or a read repair.
 //!
 //! [`QuorumWrite`] counts acknowledgements, and knows whether any replica may have applied the
-//! entry. `put.rs` and `get.rs` decide when to answer the client.
+//! entry. A put may be reported as failed only if it is *untouched*: no replica has applied it or
+//! ever will. `put.rs` and `get.rs` decide when to answer the client.
+//!
+//! A *plan* names the replicas and the quorum for one epoch of the ring. While the key is moving,
+//! the plan has two replica sets, the *old owners* and the *new owners*, and needs a quorum of
+//! each. In a later epoch the new owners *take over*, and are the only set.
 //!
 //! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older
 //! epoch):
@@ -13,6 +18,9 @@
 //!                               +--it has a newer epoch----> Outdated  (waits for the next plan)
 //!                               +--any other refusal-------> Failed
 //! ```
+//!
+//! A *ballot* is the version that a concurrent Paxos update has prepared on the key (`update.rs`).
+//! A [floor](crate::protocol#terms) is the version up to which a range may have purged tombstones.
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
 use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated, Outvoted, Sent};
@@ -30,23 +38,24 @@ pub struct QuorumWrite {
     pub request: Request,
     pub version: Version,
     pub progress: ProgressTracker,
-    /// The newest version above this one that a replica has.
+    /// The newest version above `version` that a replica has reported.
     pub newer: Option<Version>,
     /// The highest [floor](crate::protocol#terms) that has refused this version.
     pub floor: Option<Version>,
     /// See [`Operation::heed_ballots`](super::Operation::heed_ballots).
     pub heeds_ballots: bool,
-    /// Set if replies from an earlier epoch may count towards the quorum.
+    /// Set if the last [`QuorumWrite::replan`] kept the acknowledgements from an earlier epoch.
     has_older_answers: bool,
     /// The replicas that [`QuorumWrite::next_hint`] has returned.
     hinted: NodeList,
-    /// Set if the write may have been applied in a way that `progress` no longer shows: by a node
-    /// that has left the plan, with an earlier version, or without a vote.
+    /// Set if a replica may have applied the write although `progress` does not show it: the
+    /// replica has left the plan, was sent the version from before [`QuorumWrite::restart`], or
+    /// replied with a higher ballot.
     has_untracked_copy: bool,
 }
 
 impl QuorumWrite {
-    /// Creates a write that sends nothing yet.
+    /// Creates a write that sends nothing yet. The `absent` replicas are believed dead.
     #[inline]
     pub fn new(
         plan: WritePlan,
@@ -89,12 +98,13 @@ impl QuorumWrite {
         self.send_to(|node| !absent.contains(node));
     }
 
-    /// Resends to the silent replicas, and now also sends to those believed dead. If any replica
-    /// may have the entry, also retries those whose floor refused it, because a repair may have
-    /// copied it to them since.
+    /// Resends to the silent replicas, and now also sends to those believed dead.
     pub fn retry(&mut self) {
         self.progress.retry();
         self.send_to(|_| true);
+
+        // If one replica has the entry, a repair may have copied it to a replica whose floor
+        // refused it earlier. That replica may now acknowledge.
         if !self.is_untouched() {
             self.progress.set_state(Due, |replica| replica.state == Floored);
             self.progress.recount(is_done);
@@ -102,8 +112,10 @@ impl QuorumWrite {
     }
 
     /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it
-    /// permanently. Returns each replica once. Without `is_over`, returns only replicas that were
-    /// not asked.
+    /// permanently. Returns each replica once.
+    ///
+    /// `is_over` means that the put waits for no more replies. Until then, only the replicas that
+    /// were not asked need a hint.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
         for replica in self.progress.iter() {
             let needs_hint = match replica.state {
@@ -138,8 +150,8 @@ impl QuorumWrite {
             Ok(Reply::Stored { ballot, .. }) if self.is_outvoted_by(ballot) => {
                 self.on_outvoted(from)
             }
-            // A reply with an older version is about the version that this put had before a floor
-            // refused it.
+            // If the replica's `newer` version is below the current one, it is replying to a
+            // request from before a restart. That is no acknowledgement, and is ignored.
             Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
                 self.on_stored(from, newer)
             }
@@ -162,9 +174,9 @@ impl QuorumWrite {
     }
 
     fn on_outvoted(&mut self, from: NodeId) {
-        // An acknowledgement from before the prepare still counts, because the prepare has seen the
-        // entry.
         let Some(replica) = self.progress.get_if_asked(from) else { return };
+        // The replica acknowledged an earlier request, before the competing update prepared its
+        // ballot there. That update has seen the entry, so the acknowledgement still counts.
         if replica.state == Done {
             return;
         }
@@ -177,7 +189,7 @@ impl QuorumWrite {
     #[inline]
     fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
         let Some(replica) = self.progress.get_if_asked(from) else { return };
-        if newer > Some(self.version) {
+        if newer.is_some_and(|newer| newer > self.version) {
             self.newer = self.newer.max(newer);
         }
         if replica.state != Done {
@@ -211,8 +223,8 @@ impl QuorumWrite {
             Refusal::Stopped => Failed(Stopped),
         };
 
-        // These refusals prove that one copy was not applied; if several were sent, the others may
-        // have been.
+        // These refusals prove that the replica did not apply one request. If the request was
+        // resent, the replica may still have applied another copy of it.
         let is_proof = matches!(replica.state, Outdated | Floored | Failed(Refused));
         if is_proof && replica.open_sends == 1 {
             replica.open_sends = 0;
@@ -231,8 +243,9 @@ impl QuorumWrite {
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may
     /// acknowledge and then die, and its death may be the reason for the new epoch.
     pub fn replan(&mut self, plan: WritePlan, mut may_keep_answers: bool) -> bool {
-        // A client's write that no old owner has acknowledged could be below the range's floor, so
-        // the new owners must acknowledge it again, as `Origin::Unconfirmed`.
+        // A new owner may have accepted a client's write although it is below the range's floor.
+        // Ask again as `Origin::Unconfirmed`, which makes each replica check its floor even if it
+        // has the entry.
         if self.depends_on_new_owner(&plan)
             && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } =
                 &mut self.request
@@ -241,9 +254,9 @@ impl QuorumWrite {
             may_keep_answers = false;
         }
 
-        // A new owner learns the key's ballot when the range is copied, and a vote from an older
-        // epoch may predate that copy. Such a vote was harmless only while the old owners had to
-        // vote too.
+        // A new owner learns the key's ballot only when the range is copied to it. If it
+        // acknowledged in an earlier epoch, it may therefore have missed a higher ballot. That was
+        // harmless while the old owners had to vote too, but now the new owner must vote again.
         if self.heeds_ballots
             && self.has_older_answers
             && self.new_owners(&plan).any(may_have_applied)
@@ -251,6 +264,7 @@ impl QuorumWrite {
             may_keep_answers = false;
         }
 
+        // Carry each replica's progress over to the new plan.
         let (old, keeps_answers) = self.progress.replan(plan, may_keep_answers, ());
         for old_replica in old.iter() {
             let Some(replica) = self.progress.get_mut(old_replica.node) else {
@@ -278,9 +292,9 @@ impl QuorumWrite {
     /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner
     /// has acknowledged it.
     ///
-    /// A new owner accepts any version until the first copied page brings the range's floor. If the
-    /// entry is below that floor, the page or a later repair drops it. Only an old owner's
-    /// acknowledgement rules that out.
+    /// A new owner accepts any version until it learns the range's floor, which arrives with the
+    /// first page of copied data. If the entry is below that floor, the page or a later repair
+    /// drops the entry. An old owner knows the floor, so its acknowledgement rules that out.
     fn depends_on_new_owner(&self, plan: &WritePlan) -> bool {
         let is_old =
             |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
@@ -294,8 +308,9 @@ impl QuorumWrite {
         self.progress.iter().filter(move |replica| new.contains(replica.node))
     }
 
-    /// Restarts under `plan` with a higher `version`. All replies are discarded, but readers may
-    /// have seen the old version.
+    /// Restarts under `plan` with a higher `version`, and discards all replies. If a replica may
+    /// have applied the old version, readers may have seen it, so the write is never untouched
+    /// again.
     pub fn restart(&mut self, plan: WritePlan, version: Version) {
         self.has_untracked_copy |= !self.is_untouched();
         self.progress = ProgressTracker::new(plan, self.progress.absent, ());
@@ -329,8 +344,8 @@ impl QuorumWrite {
                 .all(|replica| replica.is_pending() || !may_have_applied(replica))
     }
 
-    /// Returns `true` if a quorum has either stored the entry or reported a version that it must
-    /// exceed.
+    /// Returns `true` if a quorum has replied, each replica either storing the entry or reporting a
+    /// version that the entry must exceed.
     pub fn has_quorum_of_replies(&self) -> bool {
         let responders = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
         self.progress.tally_of(responders).verdict() == VoteResult::Won
@@ -339,13 +354,18 @@ impl QuorumWrite {
     /// Returns `true` if a floor has refused this version, and a higher version could still reach a
     /// quorum.
     pub fn can_win_above_floor(&self) -> bool {
+        // A new version would start without acknowledgements, so only the failed replicas count.
         self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
     }
 
-    /// Describes the missing quorum. Without `is_over`, a replica that still has time to answer is
-    /// not blamed.
-    pub fn missing(&self, is_over: bool) -> MissingReplicas {
-        self.progress.missing(|replica| replica.state != Done && (is_over || replica.state != Sent))
+    /// Describes the missing quorum. A replica whose request is still in flight is listed only if
+    /// the operation `has_timed_out`.
+    pub fn missing(&self, has_timed_out: bool) -> MissingReplicas {
+        self.progress.missing(|replica| match replica.state {
+            Done => false,
+            Sent => has_timed_out,
+            _ => true,
+        })
     }
 }
 
@@ -353,6 +373,8 @@ pub fn is_done(replica: &ReplicaProgress) -> bool {
     replica.state == Done
 }
 
+/// Returns `true` if the replica has acknowledged, or was sent a request that no refusal has ruled
+/// out.
 fn may_have_applied(replica: &ReplicaProgress) -> bool {
     replica.open_sends > 0 || is_done(replica)
 }

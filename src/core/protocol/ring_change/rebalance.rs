@@ -6,6 +6,10 @@
 //! join, the new node copies each range that it gains from the replica that it displaces, which
 //! later discards the range. All other data stays where it is.
 //!
+//! A range's *old owners* are its replicas in the old ring, and its *new owners* those in the new
+//! ring. A *gainer* is only a new owner, and a *loser* only an old one. The [parent module](super)
+//! defines phase, stream, donor and receiver.
+//!
 //! Nodes cannot all switch rings at the same instant, so the leader takes them through four stages:
 //!
 //! ```text
@@ -32,17 +36,19 @@
 //! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the
 //!   only copy of a write at level ONE. It also aborts if none of the remaining nodes can vote.
 //! - **The last node** may leave only if it holds no value, which is checked after the Retiring
-//!   fence. No other node can have served a read, so this is the one safe abort after ReadBoth.
-//! - **A forced removal** may take away most owners of a range, so a fence needs a majority of the
-//!   new owners only. New owners and survivors merge from all survivors, so that every quorum holds
-//!   the newest surviving version.
-//! - **A stuck change** can no longer abort, but has lost a majority. When the operator
-//!   force-removes the dead nodes, the change gives up on them and requires all other owners
-//!   instead; the removal then runs as a separate change. The new ring has had every acknowledged
-//!   write since ReadBoth, so it loses no more than if the nodes had died later. The decision is
-//!   not persisted, so a new leader must be told again.
-//! - **Clearing the data and replacing voters** have no stages: fence, publish one topology, and
-//!   fence again.
+//!   fence. This is the only abort after ReadBoth. It is safe because the new ring is empty, so no
+//!   read can have relied on a new owner.
+//! - **A forced removal** takes dead nodes out of the ring. They may be most of a range's old
+//!   owners, so a fence needs a majority of the new owners only. Every new owner merges from all
+//!   surviving old owners, so that every quorum holds the newest surviving version.
+//! - **A stuck change** has reached ReadBoth, so it cannot abort, and has then lost a majority of
+//!   some range. It waits until the nodes return, or the operator asks to remove them by force. The
+//!   change then *gives up* on those nodes, and requires all other owners instead of a majority.
+//!   The forced removal runs afterwards, as a separate change. Giving up loses no more data than if
+//!   the nodes had died after the change, because from ReadBoth on the new ring has every
+//!   acknowledged write. The decision is not persisted, so a new leader must be told again.
+//! - **Clearing the data** (`clear --data`) **and replacing voters** have no stages: fence, publish
+//!   one topology, and fence again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,11 +64,12 @@ use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange, Versi
 /// [`ChangeRun`].
 #[derive(Debug, Default)]
 pub struct Rebalance {
-    /// True if copying was started before. Keys that arrive again must not be counted again.
+    /// True once this leader has started to copy, or an earlier leader may have. Keys can then
+    /// arrive a second time, and must not be counted twice.
     has_copied: bool,
     /// The silent node that caused an abort.
     aborted_by: Option<NodeId>,
-    /// The minimum version that a clear must cover, until its topology is published.
+    /// For a clear, the version up to which it must delete. Taken when its topology is published.
     clear_before: Option<Version>,
     /// True once the clear's topology is published.
     has_cleared: bool,
@@ -120,7 +127,7 @@ impl Rebalance {
         match (stage, &run.phase) {
             (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
             (Some(Stage::Copying), ChangePhase::Fence) => self.start_copying(run),
-            // The copies must be durable before any read depends on them.
+            // The receivers fsync, because the copies must be durable before a read relies on them.
             (Some(Stage::Copying), ChangePhase::Stream) => run.sync(BTreeMap::new()),
             (Some(Stage::Copying), ChangePhase::Sync) => publish_stage(run, Stage::ReadBoth),
             (Some(Stage::ReadBoth), ChangePhase::Fence) => publish_stage(run, Stage::Retiring),
@@ -130,6 +137,7 @@ impl Rebalance {
             // Only now, after the new owners' fsync, is it safe to delete the old copies.
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
+            // No stage: the new ring or an abort is published, or this change has no stages.
             (None, ChangePhase::Fence) => match self.clear_before.take() {
                 Some(before) => self.clear(run, before),
                 None => self.finish(run),
@@ -140,7 +148,7 @@ impl Rebalance {
     }
 
     /// Handles a silent node: aborts, switches donors, skips the node, or waits. `is_new` is false
-    /// on repeated calls.
+    /// if the node was silent already.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
         let is_receiver = run.unfinished_streams().any(|stream| stream.receiver == node);
         let is_donor = run.unfinished_streams().any(|stream| stream.donor == node);
@@ -156,7 +164,7 @@ impl Rebalance {
             (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
             // A node that misses its discard hands the ranges off when it returns.
             (_, ChangePhase::Finish) => run.leave_out(node),
-            // The handover cannot abort. It skips the node if it can, and otherwise waits.
+            // Retiring cannot abort. It skips the node if it can, and otherwise waits.
             _ if is_handing_over(run) && has_enough_new_owners(run) => run.leave_out(node),
             _ => {}
         }
@@ -176,9 +184,11 @@ impl Rebalance {
             if has_value || run.recovering.contains(&node) {
                 self.abort(run, node);
             } else {
+                // There is nothing to hand over. An empty plan moves on to the next phase.
                 run.stream(StreamPlan::default());
             }
         } else if let Request::Digest { groups, .. } = request {
+            // Each group is a single range, so there is one digest per range.
             let ranges = groups.iter().flat_map(|group| group.iter().copied());
             self.digests.entry(node).or_default().extend(ranges.zip(digests));
         }
@@ -199,7 +209,7 @@ impl Rebalance {
             let gainers = moved.new.without(&moved.old);
             let losers = moved.old.without(&moved.new);
 
-            // Each owner that gains the range replaces one that loses it, if any is left.
+            // The first gainer replaces the first loser, and so on, while there are losers left.
             for (index, &gainer) in gainers.as_slice().iter().enumerate() {
                 if run.silent.contains(&gainer) {
                     return Err(gainer);
@@ -207,16 +217,17 @@ impl Rebalance {
                 let replaced = losers.as_slice().get(index);
                 let donors = choose_donors(run, &moved.old, replaced)?;
 
-                // Both kinds send every entry. `Merge` counts only new keys, because some may
-                // arrive twice.
+                // Both kinds send every entry. With several donors or on a second attempt, a key
+                // may arrive twice, and `Merge` counts it only once in the statistics.
                 let kind = if donors.len() == 1 && !self.has_copied {
                     StreamKind::Copy
                 } else {
                     StreamKind::Merge
                 };
                 for donor in donors {
-                    // A recovering donor refuses to serve full pages, because its data may be
-                    // incomplete.
+                    // A donor that has lost data refuses the pages of values that those kinds ask
+                    // for. A forced removal needs every survivor, and `Push` asks only for pages of
+                    // versions, and then for single entries.
                     let kind = if is_forced(run) && run.recovering.contains(&donor) {
                         StreamKind::Push
                     } else {
@@ -227,7 +238,8 @@ impl Rebalance {
             }
 
             if is_forced(run) {
-                // A write may now be on a single survivor, which a new quorum could miss.
+                // A write may now be on a single survivor, which a new quorum could miss. So the
+                // survivors push to each other.
                 let survivors = moved.old.without(&losers);
                 plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
             } else if gainers.is_empty() {
@@ -239,8 +251,8 @@ impl Rebalance {
         Ok(plan)
     }
 
-    /// Starts the final handover: each old owner lists its keys, and pushes the entries that a new
-    /// owner lacks.
+    /// Starts the final *handover*: each loser lists its keys, and pushes the entries that a new
+    /// owner lacks. The losers discard their ranges once the new owners have fsynced.
     fn start_retiring(&mut self, run: &mut ChangeRun) {
         // The stage is repeated when a node restarts, and the restart may have invalidated that
         // node's digests.
@@ -249,25 +261,26 @@ impl Rebalance {
         let record = run.topology.record();
         let copied_keys: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
         if is_last_node_leaving(run) {
-            // No write can succeed after the fence, so this digest is final.
+            // Ask whether the node holds any value, for `on_digests` to decide. No write can
+            // succeed after the fence, so this digest is final.
             let request =
                 Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
             let requests: Vec<_> =
                 record.members.iter().map(|member| (member.id, request.clone())).collect();
             run.enter(ChangePhase::Digest, requests);
         } else if copied_keys > run.limits.page_keys as u64 {
-            // For small values, listing every key costs more than the copy did. Compare range
-            // digests (checksums) first.
+            // The keys fill more than one page, and listing them all can cost more than the copy
+            // did. So compare digests (checksums) first, and list only the ranges that differ.
             request_digests(run);
         } else {
             self.push_differences(run);
         }
     }
 
-    /// Streams each range from its old owners to its new ones, unless their digests match.
+    /// Streams each range from its losers to its new owners, unless their digests match.
     ///
-    /// An old owner accepts no writes after the fence, and a new owner fsyncs before it sends a
-    /// digest. So matching digests prove as much as a key-by-key comparison.
+    /// A loser accepts no writes after the fence, and a new owner fsyncs before it sends a digest.
+    /// So matching digests prove as much as a key-by-key comparison.
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
@@ -307,7 +320,7 @@ impl Rebalance {
     /// at level ONE may exist on any single node.
     fn clear(&mut self, run: &mut ChangeRun, before: Version) {
         if let Some(&silent) = run.silent.first() {
-            return run.give_up(silent);
+            return run.end_aborted(silent);
         }
         self.has_cleared = true;
         let record = run.topology.next_record();
@@ -317,15 +330,16 @@ impl Rebalance {
         });
     }
 
-    /// Ends the change once its last topology is announced, after updating the voters if necessary.
+    /// Ends the change after the fence of its last topology. If the voters have to change, it
+    /// publishes them instead, and is called again after that fence.
     fn finish(&self, run: &mut ChangeRun) {
         if self.has_cleared {
             // A node that missed this fence could still acknowledge a write below the cleared
-            // version, so reporting it makes the clear indeterminate.
+            // version. Report such nodes, so that the caller treats the clear as indeterminate.
             run.moved.left_out = run.silent.clone();
         }
         if let Some(silent) = self.aborted_by {
-            run.give_up(silent);
+            run.end_aborted(silent);
             return;
         }
 
@@ -351,9 +365,11 @@ impl Rebalance {
 /// Returns a silent node that the fence cannot do without.
 ///
 /// During a stage, the fence needs the leaving node and a majority of both the old and the new
-/// owners of every moving range. The final topology needs only one node, whose WAL informs the
-/// others after a restart. With none, the decision would be lost, and files that the WALs still
-/// refer to would be deleted.
+/// owners of every moving range.
+///
+/// A topology without a stage needs only one node, whose WAL informs the others after a restart. If
+/// no node had it, a restart would forget the decision, although the caller has meanwhile deleted
+/// files that the WALs still refer to.
 fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     if run.topology.stage().is_some() {
         run.silent_targets()
@@ -380,11 +396,12 @@ fn is_needed_for_majority(run: &ChangeRun, node: NodeId) -> bool {
     false
 }
 
-/// Returns a remaining node if the new ring would have no voter and the change can still abort. A
-/// node may not vote after losing its election state.
+/// Returns the node to blame for an abort if every member of the new ring has lost its election
+/// state, and so may not vote. That ring could never elect a leader.
 fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
-    if !can_abort(run) || record.voters.is_empty() {
+    let has_elections = !record.voters.is_empty();
+    if !can_abort(run) || !has_elections {
         return None;
     }
 
@@ -395,12 +412,12 @@ fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
     members.first().map(|member| member.id)
 }
 
-/// Chooses the `old` owners that a new owner copies from, so that every new quorum has all
+/// Chooses the `old` owners that a gainer copies from, so that every new quorum has all
 /// acknowledged writes (MOVE-2). An error names a silent node that is needed.
 ///
-/// The `replaced` replica is enough, because the new owner takes its place in every quorum. If that
-/// replica is silent, the new owner merges from a majority. If it replaces nobody, it merges from
-/// all old owners.
+/// The `replaced` loser is enough, because the gainer takes its place in every quorum. If that
+/// loser is silent, the gainer merges from a majority of the old owners. A gainer that replaces
+/// nobody merges from all that respond, which must be a majority too.
 fn choose_donors(
     run: &ChangeRun,
     old: &Replicas,
@@ -428,7 +445,7 @@ fn choose_donors(
     Ok(responsive.as_slice().iter().copied().take(count).collect())
 }
 
-/// Requests a digest of each moving range from its departing owners and its new owners.
+/// Requests a digest of each moving range from its losers and its new owners.
 fn request_digests(run: &mut ChangeRun) {
     let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
     for moved in run.topology.moves() {
@@ -457,7 +474,8 @@ fn is_last_node_leaving(run: &ChangeRun) -> bool {
     run.topology.record().next_members().is_empty() && !is_forced(run)
 }
 
-/// Returns true during the final handover, which cannot be aborted.
+/// Returns true during the final handover: the phases of [`Stage::Retiring`] in which the losers
+/// compare and push their ranges. These cannot be aborted.
 pub fn is_handing_over(run: &ChangeRun) -> bool {
     if run.topology.stage() != Some(Stage::Retiring) {
         return false;
@@ -476,6 +494,7 @@ pub fn probe_silent_nodes(run: &mut ChangeRun) {
         return;
     }
 
+    // A silent node with a request in flight needs no probe, because that request is resent.
     let left_out: Vec<NodeId> = run
         .silent_targets()
         .filter(|&node| run.inflight.values().all(|sent| sent.to != node))
@@ -501,6 +520,7 @@ fn has_enough_new_owners(run: &ChangeRun) -> bool {
     true
 }
 
+/// Tells each loser to delete the ranges that it has handed over.
 fn discard_lost_ranges(run: &mut ChangeRun) {
     let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
     for moved in run.topology.moves() {
@@ -539,7 +559,9 @@ fn publish_new_ring(run: &mut ChangeRun) {
 
 /// Returns the new list of voters for `record`, or `None` if it stays the same.
 fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> {
-    record.next_voters(&|node| !run.silent.contains(&node), &|node| run.lost_vote.contains(&node))
+    let is_alive = |node: NodeId| !run.silent.contains(&node);
+    let has_lost_vote = |node: NodeId| run.lost_vote.contains(&node);
+    record.next_voters(&is_alive, &has_lost_vote)
 }
 
 /// Returns true in the stages before any read depends on the new owners.
@@ -547,6 +569,7 @@ fn can_abort(run: &ChangeRun) -> bool {
     matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
 }
 
+/// Returns true if the change removes dead nodes by force.
 fn is_forced(run: &ChangeRun) -> bool {
     !run.topology.record().dead.is_empty()
 }

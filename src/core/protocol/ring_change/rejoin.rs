@@ -13,19 +13,29 @@
 //! data restores its ranges from the other replicas. Neither changes the ring, so a new leader
 //! simply starts again.
 //!
+//! The leader runs the phases (see [`ChangePhase`]). A *donor* is a replica that data is copied
+//! from. A node is *silent* once it has timed out or refused a request.
+//!
 //! # Concurrent writes
-//! A node may acknowledge a write, lose it, and be restored before any donor has that write. If a
-//! donor then acknowledged it too, the coordinator would count a quorum with one copy missing
-//! (Michael et al., "Recovering Shared Objects Without Stable Storage", 2017). So a restore raises
-//! the epoch before it copies. A donor has either stored such a write before the
-//! [fence](crate::protocol#terms), or refuses it, and the coordinator then starts over.
+//! A restore could miss a write that is in flight (Michael et al., "Recovering Shared Objects
+//! Without Stable Storage", 2017):
+//!
+//! 1. The node acknowledges the write, crashes, and loses it.
+//! 2. The node is restored from donors that the write has not reached yet.
+//! 3. A donor acknowledges the write. The coordinator counts two copies, but only one exists.
+//!
+//! So an online restore raises the epoch, and [fences](crate::protocol#terms) the donors, before it
+//! copies. A donor has then either stored the write already, or refuses it as being from an old
+//! epoch, and the coordinator starts over.
 //!
 //! # Lost deletes
-//! An old WAL may hold a value whose tombstone the donors have since purged. Copying cannot
+//! The node's old WAL may hold a value whose tombstone the donors have since purged. Copying cannot
 //! overwrite that value, and it would reappear once the donors left the ring. So a restore also
-//! *prunes*: the node sends its versions to the donors, and drops those that their floors prove
-//! deleted. Other replicas that have lost data may push such values themselves, so in that case
-//! pruning runs last, against all replicas.
+//! *prunes*: the node sends its versions to the donors, and drops those that the donors'
+//! [floors](crate::protocol#terms) prove deleted.
+//!
+//! If too few replicas are healthy, the node also copies from replicas that have lost data
+//! themselves. They may send such deleted values, so pruning then runs last, against all replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,11 +63,11 @@ pub struct Rejoin {
 pub enum RejoinKind {
     /// The node pushes data outside its ranges to the owners, then discards it.
     HandOff,
-    /// The node merges its ranges from the responsive replicas while no operation is running.
-    /// Aborts if the node has lost synced records and a replica that it needs is silent.
+    /// The node copies its ranges from the other replicas while no operation is running. Aborts if
+    /// too few replicas are healthy, one is silent, and the node has lost synced records.
     OfflineRestore,
-    /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a
-    /// write that a silent replica may hold.
+    /// Like `OfflineRestore`, but operations may be running, so it raises the epoch first. Aborts
+    /// whenever too few replicas are healthy and one is silent.
     OnlineRestore,
 }
 
@@ -90,7 +100,7 @@ impl Rejoin {
         // The change cannot do without the node itself, so it aborts if the node missed the fence.
         if run.phase == ChangePhase::Fence && !run.fenced.contains(&self.node) {
             let Some(silent) = run.silent_targets().next() else { return false };
-            run.give_up(silent);
+            run.end_aborted(silent);
             return true;
         }
 
@@ -128,11 +138,11 @@ impl Rejoin {
         }
     }
 
-    /// Handles a silent node: gives up, skips it, or switches donors. `is_new` is false on repeated
-    /// calls.
+    /// Handles a silent node: aborts, skips the node, or switches donors. `is_new` is false if the
+    /// node was already known to be silent.
     pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
         if silent == self.node {
-            run.give_up(silent);
+            run.end_aborted(silent);
             return;
         }
 
@@ -142,7 +152,7 @@ impl Rejoin {
             if self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners)) {
                 run.leave_out(silent);
             } else {
-                run.give_up(silent);
+                run.end_aborted(silent);
             }
         } else if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) {
             // Plan the restore again, with other donors.
@@ -151,7 +161,7 @@ impl Rejoin {
     }
 
     /// Handles the restart of `node`. If it is the one being restored, it may have lost writes of
-    /// the new epoch too.
+    /// the new epoch too, so the epoch must be raised again.
     pub fn on_restart(&mut self, node: NodeId) {
         if node == self.node {
             self.has_raised_epoch = false;
@@ -167,10 +177,12 @@ impl Rejoin {
         run.stream(plan);
     }
 
-    /// Merges each range from N - W + 1 healthy replicas, which overlap every write quorum. If any
-    /// range has fewer, the other replicas also send their remaining data and their floors. Without
-    /// the floors, the node could acknowledge a put that the next repair drops, or accept a deleted
-    /// value from a late hint.
+    /// Plans a restore, and starts its streams. It may instead abort, or first raise the epoch.
+    ///
+    /// Normally the node merges each range from N - W + 1 healthy replicas, which overlap every
+    /// write quorum. If any range has fewer, the node also *salvages*: the other replicas send the
+    /// data that they have left, and their floors. Without the floors, the node could acknowledge a
+    /// put that the next repair drops, or accept a deleted value from a late hint.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
         let is_healthy = |owner: &NodeId| {
@@ -199,14 +211,15 @@ impl Rejoin {
             );
         }
 
-        // A silent replica may hold an acknowledged write that the others lack. If the node has
-        // lost synced records, its floors could later be mistaken for proof that this write was
-        // deleted.
+        // With too few donors, a silent replica may hold the only copy of an acknowledged write, so
+        // an online restore aborts. An offline restore aborts only if the node has lost synced
+        // records, which it reports as a lost vote. The write could then be below the node's floor,
+        // so that lacking it would later be mistaken for proof that it was deleted.
         let is_online = self.kind == RejoinKind::OnlineRestore;
         let needs_all_replicas = lacks_donors && (is_online || run.lost_vote.contains(&node));
         let first_silent = run.silent_targets().next();
         if needs_all_replicas && let Some(silent) = first_silent {
-            run.give_up(silent);
+            run.end_aborted(silent);
             return;
         }
 

@@ -1,5 +1,8 @@
-//! Anti-entropy: compares the owners of each range by digests, synchronizes them, and raises their
-//! floors.
+//! Anti-entropy: compares the owners (replicas) of each range by digests, copies the entries that
+//! differ, and lets the owners purge tombstones.
+//!
+//! One *pass* goes through these [phases](ChangePhase). It goes on without a *silent* node, one
+//! that has timed out or refused a request.
 //!
 //! ```text
 //! Fence --> Digest --> [Promise --> Digest]    if floors will rise
@@ -8,26 +11,37 @@
 //!                  --> [Finish]                raise floors, or expire values
 //! ```
 //!
+//! # Comparing
 //! The comparison is top-down, as in a Merkle tree. Ranges with the same owners form a group, and
 //! each owner sends a digest of the group. If the digests differ, the group is split into
 //! [parts](crate::types::Limits::repair_parts), recursively, until a part has few entries or cannot
 //! be split. Only those parts are streamed, so identical owners cost one round trip each, and a
 //! missing entry costs a few more.
 //!
-//! A group with tombstones gets a [floor](crate::protocol#terms) at the start time of the pass. All
-//! members must take part, and none may be recovering or hold foreign data, because a former owner
-//! may have a write that the owners lack. The owners first promise durably to refuse older writes,
-//! so the next comparison sees every write that the floor will cover. Once all owners have fsynced,
-//! a key that is missing at or below the floor is known to be deleted, so tombstones need no grace
-//! period. If a member falls silent earlier, no floor is raised; the promises are harmless.
+//! # Purging tombstones
+//! A [floor](crate::protocol#terms) is a version up to which a missing key counts as deleted, so
+//! tombstones up to the floor can be purged without a grace period. That is safe only if every
+//! owner has every write that the floor covers. So for each group with tombstones:
+//!
+//! 1. The pass takes the time of its first digests as the new floor.
+//! 2. The owners *promise* durably to refuse writes up to that floor. Otherwise a delayed write
+//!    could reach one owner after the comparison, and the other owners would count it as deleted.
+//! 3. The pass compares the owners again, streams the differences, and has the owners fsync.
+//! 4. The owners raise their floors.
+//!
+//! No floor is raised if any member is silent, is recovering lost data, or holds data outside its
+//! own ranges, because even a former owner may have a write that the owners lack. Promises that no
+//! floor follows are harmless.
 //!
 //! A pass that cannot raise floors still frees space by replacing expired values with tombstones.
 //! It uses the slowest clock of at least two owners, so that a single fast clock cannot destroy a
 //! value.
 //!
-//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put
-//! that only some replicas refuse because of the promise may be indeterminate. The reported
-//! tombstone count is the maximum over the owners.
+//! # Caveats
+//! - A digest is not a snapshot, so a write in flight may cause a needless stream.
+//! - If some replicas store a put and others refuse it because of their promise, the put may be
+//!   indeterminate.
+//! - For each group, the report counts the tombstones of the owner that has the most.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -48,14 +62,17 @@ pub struct Repair {
     parts: BTreeMap<Token, DigestPart>,
     /// The parts whose digests differ, and that will not be split further.
     unequal_parts: Vec<DigestPart>,
-    /// The timestamp of the new floors. It is comparable with versions, not with monotonic time.
+    /// The wall-clock time of the new floors. It starts as the caller's limit, and the first
+    /// digests lower it to the slowest owner's clock.
     floor: Time,
+    /// True if the fence has found all members healthy, and none has fallen silent since.
     may_raise_floors: bool,
     /// True if an owner has reported tombstones or expired values.
     has_dead_entries: bool,
-    /// True once the groups that get a floor are chosen, and their owners asked for the promise.
-    has_promised: bool,
-    /// True if the driver knows that a comparison would find no difference.
+    /// True once the first digests are complete, and the groups that get a floor, if any, are
+    /// chosen.
+    has_chosen_floors: bool,
+    /// True if the caller knows that a comparison would find no difference.
     owners_are_equal: bool,
 }
 
@@ -65,6 +82,7 @@ struct OwnerGroup {
     /// The owners that are not silent.
     owners: Vec<NodeId>,
     ranges: Vec<TokenRange>,
+    /// True if the pass intends to raise the floor of these ranges.
     gets_floor: bool,
     /// The largest number of purgeable tombstones at any one owner.
     tombstones: u64,
@@ -73,6 +91,7 @@ struct OwnerGroup {
 /// Some ranges of a group, and the digests that have arrived for them.
 #[derive(Debug)]
 struct DigestPart {
+    /// The index in [`Repair::groups`].
     group: usize,
     ranges: Arc<[TokenRange]>,
     digests: BTreeMap<NodeId, RangeDigest>,
@@ -96,12 +115,12 @@ impl Repair {
         RingChange { run, machine: ChangeMachine::Repair(self) }
     }
 
-    /// Starts the next phase once the current one is complete. Always returns true: a repair skips
-    /// silent nodes.
+    /// Starts the next phase once the current one is complete. Always returns true, for "has
+    /// advanced", because a repair never waits for a silent node.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         match run.phase {
             ChangePhase::Fence => self.start_comparing(run),
-            ChangePhase::Digest if !self.has_promised => self.request_promises(run),
+            ChangePhase::Digest if !self.has_chosen_floors => self.request_promises(run),
             // Compare again, because an old write may have arrived between the first digests and
             // the promise.
             ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
@@ -140,14 +159,15 @@ impl Repair {
         digests: Vec<RangeDigest>,
         now: Time,
     ) {
-        let Request::Digest { groups, .. } = request else { return };
-        // The slowest clock decides, so that no owner sees a floor in its future.
-        if !self.has_promised {
+        let Request::Digest { groups: requested_parts, .. } = request else { return };
+        // The first digests set the floor. The slowest clock decides, so that no owner sees a floor
+        // in its future.
+        if !self.has_chosen_floors {
             self.floor = self.floor.min(now);
             self.has_dead_entries |= digests.iter().any(|digest| digest.tombstones > 0);
         }
 
-        for (ranges, digest) in groups.iter().zip(digests) {
+        for (ranges, digest) in requested_parts.iter().zip(digests) {
             if let Some(range) = ranges.first()
                 && let Some(part) = self.parts.get_mut(&range.first)
             {
@@ -167,15 +187,15 @@ impl Repair {
         if run.fenced.is_empty()
             && let Some(&silent) = run.fence_targets.first()
         {
-            run.give_up(silent);
+            run.end_aborted(silent);
             return;
         }
 
-        // A floor declares every missing key deleted. So all data must be at its owners, and all of
-        // them must answer.
+        // A floor declares every missing key deleted, so the comparison must see every write. It
+        // could miss one if a node is silent, has lost data, or holds data outside its own ranges.
         self.may_raise_floors =
             run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
-        let gets_floor = self.owners_are_equal && self.may_raise_floors;
+        let skips_comparison = self.owners_are_equal && self.may_raise_floors;
 
         let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
         for (range, owners) in run.topology.ring().ranges() {
@@ -188,7 +208,8 @@ impl Repair {
             self.groups.push(OwnerGroup {
                 owners,
                 ranges: join_adjacent(ranges),
-                gets_floor,
+                // Without digests, every group gets a floor. Otherwise `choose_floors` decides.
+                gets_floor: skips_comparison,
                 tombstones: 0,
             });
         }
@@ -197,7 +218,7 @@ impl Repair {
         run.moved.compared.groups = self.groups.len() as u64;
 
         // Equal owners need neither digests nor streams, so the empty plan leads on to the sync.
-        if gets_floor {
+        if skips_comparison {
             run.stream(StreamPlan::default())
         } else {
             self.compare_groups(run, |_| true)
@@ -218,7 +239,8 @@ impl Repair {
         self.request_digests(run);
     }
 
-    /// Requests the digests that are missing, at most `digest_ranges` ranges in one request.
+    /// Asks each owner for its missing digests of `parts`. The parts are batched into requests of
+    /// at most `digest_ranges` ranges.
     fn request_digests(&self, run: &mut ChangeRun) {
         let mut batches: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
         let mut full_batches = Vec::new();
@@ -249,7 +271,7 @@ impl Repair {
     /// Asks the owners of the groups that get a floor to refuse older writes. If there are no such
     /// groups, continues the comparison.
     fn request_promises(&mut self, run: &mut ChangeRun) {
-        self.has_promised = true;
+        self.has_chosen_floors = true;
         self.choose_floors();
 
         let promises = self.promise_requests(run.topology.epoch());
@@ -260,8 +282,8 @@ impl Repair {
         }
     }
 
-    /// Chooses the groups that get a floor: those with tombstones, and those in which an owner
-    /// missed a floor.
+    /// Chooses the groups that get a floor: those with tombstones, and those whose owners have
+    /// different floors, because one of them has missed an earlier raise.
     fn choose_floors(&mut self) {
         if !self.may_raise_floors {
             return;
@@ -276,7 +298,6 @@ impl Repair {
                 }
             }
 
-            // A new floor is worth its record if it purges tombstones or makes the floors agree.
             group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
             group.gets_floor = group.tombstones > 0
                 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
@@ -292,7 +313,8 @@ impl Repair {
         self.floor_requests(|ranges| Request::Promise { epoch, ranges, version })
     }
 
-    /// Builds one `request` per owner, covering its ranges that get a floor.
+    /// Builds one `request` per owner, covering its ranges that get a floor. Builds none if the
+    /// pass may not raise floors.
     fn floor_requests(
         &self,
         request: impl Fn(Arc<[TokenRange]>) -> Request,
@@ -324,7 +346,7 @@ impl Repair {
                 continue;
             }
 
-            // An owner without entries lacks all of them, so there is nothing to locate.
+            // If an owner has no entries here, it needs the whole part, and splitting cannot help.
             let has_empty_owner = digests.iter().any(|digest| digest.versions == 0);
             let is_small =
                 digests.iter().all(|digest| digest.versions <= run.limits.repair_versions);
@@ -357,11 +379,12 @@ impl Repair {
     /// of them.
     fn sync_owners(&self, run: &mut ChangeRun) {
         let epoch = run.topology.epoch();
-        let requests = if self.has_promised {
-            // Repeating the promise forces an fsync, and a node that has lost power since the first
-            // one refuses it, so that no floor is raised.
+        let requests = if self.has_chosen_floors {
+            // Repeating the promise forces an fsync. It also reveals an owner that has lost data
+            // since its first promise: that owner refuses, and so no floor is raised.
             self.promise_requests(epoch)
         } else {
+            // The pass has skipped the comparison, and with it the promises.
             self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })
         };
         run.sync(requests);

@@ -1,14 +1,20 @@
-//! The state that all three machines share: the phase, the requests in flight, the fence and the
-//! streams.
+//! [`ChangeRun`] is the state that the three [machines](super) (rebalance, rejoin and repair) have
+//! in common: the phase, the requests in flight, the replies to the [fence](crate::protocol#terms)
+//! and the streams that copy data.
 //!
 //! ```text
 //! Publish --poll--> Publishing --committed--> Fence --> Digest --> Promise --> Stream
 //!                                                   --> Sync --> Finish --> Over
 //! ```
 //!
-//! After `Fence`, each machine skips or repeats phases as it needs. It starts a phase with one
-//! call, such as [`ChangeRun::stream`], and is asked for the next when
-//! [`ChangeRun::is_phase_complete`].
+//! After `Fence`, each machine skips or repeats phases as it needs. One phase runs like this:
+//!
+//! 1. The machine starts it with one call, such as [`ChangeRun::fence`], which queues its requests.
+//! 2. [`ChangeRun::poll`] hands each request to the *driver*, the caller that does the I/O.
+//! 3. A request stays in flight until it is answered, and [`ChangeRun::on_time`] has it resent. A
+//!    node that times out or refuses becomes *silent*, and the machine decides whether to go on
+//!    without it.
+//! 4. Once [`ChangeRun::is_phase_complete`], the machine starts the next phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,11 +60,13 @@ pub struct InflightRequest {
     pub request: Request,
     /// The index of the stream that it belongs to.
     pub stream: Option<usize>,
-    /// True if the node refused the request because its topology is outdated. A fence is then sent
-    /// first.
+    /// True if the node refused the request because the node's topology is outdated. A fence is
+    /// then sent in place of the request, until the node has caught up.
     pub is_behind: bool,
-    /// [`Time::NEVER`] until the driver has taken it.
+    /// The start of the request's timeout. Until the request is first sent this is [`Time::NEVER`],
+    /// which is later than any other time, so the request cannot time out.
     pub first_sent: Time,
+    /// The start of the wait for the next resend.
     last_sent: Time,
 }
 
@@ -81,10 +89,11 @@ pub struct ChangeRun {
     pub fence_targets: Vec<NodeId>,
     /// The nodes that have answered that fence.
     pub fenced: BTreeSet<NodeId>,
-    /// The nodes that have timed out or refused and not answered since, and those that are removed
-    /// by force.
+    /// The nodes that have timed out or refused a request, until they answer again. Nodes that are
+    /// removed by force are silent from the start.
     pub silent: BTreeSet<NodeId>,
-    /// The silent nodes that a forced removal has named while the change was waiting for them.
+    /// The nodes that the change no longer waits for, because the operator has since asked to
+    /// remove them by force. They are silent too.
     pub given_up: BTreeSet<NodeId>,
     /// The nodes that reported at a fence that they lost data.
     pub recovering: BTreeSet<NodeId>,
@@ -94,10 +103,11 @@ pub struct ChangeRun {
     pub has_foreign_data: bool,
     /// The newest version that a node reported at a fence.
     pub newest: Version,
-    /// The streams of the last `Stream` phase. Of these, `finished` have ended.
+    /// The streams of the last `Stream` phase.
     pub streams: Vec<Stream>,
+    /// Decides which of the streams starts next.
     stream_queue: StreamQueue,
-    pub finished: usize,
+    pub finished_streams: usize,
 }
 
 impl ChangeRun {
@@ -123,7 +133,7 @@ impl ChangeRun {
             newest: Version::ZERO,
             streams: Vec::new(),
             stream_queue: StreamQueue::default(),
-            finished: 0,
+            finished_streams: 0,
         }
     }
 
@@ -142,12 +152,14 @@ impl ChangeRun {
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
             sent.last_sent = self.now;
 
-            // A throttled request is retried like a lost one, but its timeout does not start yet.
-            let is_paced = sent.stream.is_some() && sent.first_sent == Time::NEVER;
-            if is_paced && !self.pace.admit(self.now, sent.to) {
+            // Streams yield to clients, so the pace may hold back a stream's new request. It
+            // becomes due again like a lost request, but its timeout does not start yet.
+            let is_new_stream_request = sent.stream.is_some() && sent.first_sent == Time::NEVER;
+            if is_new_stream_request && !self.pace.admit(self.now, sent.to) {
                 continue;
             }
 
+            // The first send starts the timeout, and a resend leaves it as it is.
             sent.first_sent = sent.first_sent.min(self.now);
             let request =
                 if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
@@ -169,7 +181,7 @@ impl ChangeRun {
         let is_settled = |node| self.fenced.contains(node) || self.silent.contains(node);
         match self.phase {
             ChangePhase::Fence => self.fence_targets.iter().all(is_settled),
-            ChangePhase::Stream => self.finished == self.streams.len(),
+            ChangePhase::Stream => self.finished_streams == self.streams.len(),
             _ => self.inflight.is_empty(),
         }
     }
@@ -226,12 +238,12 @@ impl ChangeRun {
         };
         self.streams = plan.into_streams(self.topology.epoch()).filter(is_responsive).collect();
         self.stream_queue = StreamQueue::new(self.streams.len());
-        self.finished = 0;
+        self.finished_streams = 0;
         self.enter(ChangePhase::Stream, []);
     }
 
-    /// Tells the receivers to fsync, and gives them their donors' floors. An entry in `requests`
-    /// overrides the request for that node. Skips silent nodes.
+    /// Sends each receiver of a stream a [`Request::Sync`] with its donors' floors. `requests` may
+    /// name further nodes, or give a receiver another request instead. Skips silent nodes.
     pub fn sync(&mut self, mut requests: BTreeMap<NodeId, Request>) {
         let epoch = self.topology.epoch();
         for stream in &self.streams {
@@ -261,12 +273,12 @@ impl ChangeRun {
         self.enter(ChangePhase::Over(ChangeOutcome::Complete(self.moved.clone())), []);
     }
 
-    /// Ends the change because it needs the node `silent`.
-    pub fn give_up(&mut self, silent: NodeId) {
+    /// Ends the change unsuccessfully, because it cannot do without the node `silent`.
+    pub fn end_aborted(&mut self, silent: NodeId) {
         self.enter(ChangePhase::Over(ChangeOutcome::Aborted { silent }), []);
     }
 
-    /// Queues a request for the driver.
+    /// Queues a request for the driver. `stream` is the index of the stream that sends it, if any.
     pub fn send(&mut self, to: NodeId, request: Request, stream: Option<usize>) {
         self.queue(InflightRequest {
             to,
@@ -319,6 +331,7 @@ impl ChangeRun {
     pub fn on_progress(&mut self, node: NodeId) {
         self.silent.remove(&node);
         for sent in self.inflight.values_mut().filter(|sent| sent.to == node) {
+            // A request that was never sent stays at `Time::NEVER`.
             sent.first_sent = sent.first_sent.max(self.now);
         }
     }
@@ -353,7 +366,7 @@ impl ChangeRun {
             Some((to, request)) => self.send(to, request, Some(index)),
             None => {
                 self.stream_queue.end(&self.streams[index]);
-                self.finished += 1;
+                self.finished_streams += 1;
             }
         }
     }
@@ -367,12 +380,13 @@ impl ChangeRun {
     /// Continues without `node`: withdraws its requests and ends its streams.
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
-            // A stream ends if either side is left out, whichever of them has its request.
+            // A running stream has one request in flight, to its donor or to its receiver. The
+            // stream ends if `node` is either of them.
             if let Some(index) = sent.stream
                 && self.streams[index].involves(node)
             {
                 self.stream_queue.end(&self.streams[index]);
-                self.finished += 1;
+                self.finished_streams += 1;
                 return false;
             }
             sent.to != node

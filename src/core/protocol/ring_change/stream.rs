@@ -16,9 +16,10 @@
 //! `Prune` swaps the roles of the two nodes. Each step is a [`Request`] from the leader, and is
 //! skipped if it would be empty. One request is in flight at a time, and all are idempotent.
 //!
-//! A [floor](crate::protocol#terms) moves with its range. The receiver adopts the donor's promises
-//! before it absorbs anything, and the donor's floors once all pages have arrived. `Salvage`
-//! fetches both before its first page.
+//! A range's [floor](crate::protocol#terms), up to which a missing key counts as deleted, moves
+//! with the range. `Copy` and `Merge` get the donor's floors with the first page, and `Salvage`
+//! asks for them before it. At the first `Absorb` the receiver adopts the donor's *promises* to
+//! refuse old writes. It raises its own floors only at the `Sync` that follows the last page.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -106,7 +107,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Returns the first request, or `None` if the stream was cancelled.
+    /// Returns the first request and the node to send it to, or `None` if the stream was cancelled.
     pub fn start(&self) -> Option<(NodeId, Request)> {
         if self.kind == StreamKind::Salvage && self.has_more_pages {
             return Some((
@@ -187,8 +188,8 @@ impl Stream {
         next_step.or_else(|| self.next_page())
     }
 
-    /// Handles the result of a `Confirm`: the `keys` that the other node lacks, and the entries
-    /// that its floors prove `deleted`.
+    /// Handles the result of a `Confirm`: the `keys` that the page's target lacks, and the entries
+    /// that the target's floors prove `deleted`.
     fn on_missing(
         &mut self,
         keys: Vec<Key>,
@@ -198,7 +199,7 @@ impl Stream {
             self.missing = keys;
         }
 
-        // The node that listed these entries has missed their deletes, or has lost them.
+        // The page's source still has the `deleted` entries, so it missed or lost their tombstones.
         let drops_deleted = matches!(self.kind, StreamKind::Repair | StreamKind::Prune);
         if drops_deleted && !deleted.is_empty() {
             return Some((self.page_source(), Request::Drop { epoch: self.epoch, deleted }));
@@ -255,7 +256,7 @@ impl Stream {
         self.cursor = last.cloned();
     }
 
-    /// Returns the request that asks which of `versions` the other node lacks, unless it is empty.
+    /// Returns the request that asks which of `versions` the target lacks, unless it is empty.
     fn confirm(&self, versions: Vec<(Key, Version)>) -> Option<(NodeId, Request)> {
         if versions.is_empty() {
             return None;
@@ -272,7 +273,7 @@ impl Stream {
         Some((self.donor, Request::Entries { epoch: self.epoch, keys }))
     }
 
-    /// Returns the request that stores `floors` and `entries` at the receiver, unless it is empty.
+    /// Returns the request that sends `floors` and `entries` to the receiver, unless it is empty.
     fn absorb(
         &self,
         floors: Vec<RangeFloor>,

@@ -1,8 +1,19 @@
 //! The interface between a procedure and its driver.
 //!
+//! A *procedure* runs a [transaction](super), or cleans up after one. It does no I/O, and instead
+//! returns each [`Demand`] to its *driver*: a node's coordinator, or the embedded store.
+//!
+//! ```text
+//! results = []
+//! loop:
+//!     demand = procedure.resume(clocks, results)
+//!     if demand is Done(output): return output
+//!     results = carry out the demand
+//! ```
+//!
 //! A procedure is an `async` function, so that it reads as the list of its steps. It needs no
-//! runtime: each `await` leaves a [`Demand`] in a mailbox and returns to the driver, which polls
-//! again when it has the results.
+//! runtime: each `await` on its [`Context`] leaves a demand in a mailbox and suspends. `resume`
+//! puts the results into the same mailbox, and polls the function again.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -25,28 +36,31 @@ pub(crate) struct Procedure<T> {
 /// The next action for the driver of a [`Procedure`].
 #[derive(Debug)]
 pub(crate) enum Demand<T> {
-    /// Run these steps at a majority, all at once, and resume with their results in the same order.
+    /// Run these steps concurrently, each at a majority of its key's replicas, and resume with
+    /// their results in the same order.
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
     Pause(Duration),
-    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may
-    /// serve several procedures, and continue after they have ended.
+    /// Another transaction's intents are in the way. Run [`Procedure::unblock`], which resolves
+    /// them, and resume with its [results](Blocker::results). The driver may share that procedure
+    /// among several blocked ones, and keep it running after they have ended.
     Unblock(Blocker),
-    /// Resume at once, without results, and run this clean-up in the background. It may be dropped:
-    /// a sweep does the same.
+    /// Resume at once, without results, and run this clean-up in the background. The driver may
+    /// also drop the clean-up, because a later [sweep](Procedure::sweep) for abandoned transactions
+    /// does the same work.
     Defer(Procedure<Conclusion>),
     /// The procedure has ended. Do not resume it.
     Done(T),
 }
 
-/// A transaction whose intents block a request.
+/// A transaction whose *intents*, the tentative writes beside its keys' values, block a request.
 #[derive(Clone, Debug)]
 pub(crate) struct Blocker {
     pub transaction: TransactionId,
-    /// The keys on which the request found them.
+    /// The keys on which the request found the intents.
     pub keys: Vec<Key>,
-    /// How long to wait for a pending transaction on a fast network. Zero aborts it immediately on
-    /// any network.
+    /// How long the transaction may stay pending before the request aborts it. A slow network
+    /// extends this time, except that zero always aborts at once.
     pub max_wait: Duration,
 }
 
@@ -69,9 +83,9 @@ pub(crate) enum KeyStep {
     Get,
     /// A plain put or delete.
     Put { value: Option<Value>, expires: Option<Time> },
-    /// An update. It writes nothing if the entry has an intent.
+    /// An atomic read-modify-write of the value. It writes nothing if the entry has an intent.
     Change { change: KeyChange, expires: Option<Time> },
-    /// An update of the intent.
+    /// An atomic read-modify-write of the key's intent.
     Intent(IntentChange),
 }
 
@@ -108,16 +122,19 @@ pub(crate) type StepResult = Result<StepSuccess, Box<StepFailure>>;
 /// The state of a key after a step.
 #[derive(Clone, Debug)]
 pub(crate) struct StepSuccess {
-    /// The key's entry. For a missing key it is a tombstone at the floor.
+    /// The key's entry. A missing key gets a tombstone whose version is the *floor*: the version up
+    /// to which the replicas count a missing key as deleted.
     pub entry: Entry,
     /// `true` for a put, and for a change that has taken effect.
     pub has_written: bool,
 }
 
-/// A step that has not reached its majority.
+/// A step that has failed, or whose effect is unknown.
 #[derive(Clone, Debug)]
 pub struct StepFailure {
     pub key: Key,
+    /// `Err` if the step could not start. Otherwise the [`Outcome`] with which it ended, which is
+    /// no success despite the `Ok`.
     pub outcome: Result<Outcome, Unavailable>,
 }
 
@@ -151,6 +168,7 @@ pub(crate) struct Clocks {
 }
 
 impl<T> Procedure<T> {
+    /// Wraps the future that `start` returns. It does not run before the first `resume`.
     pub(super) fn new<F: Future<Output = T> + Send + 'static>(
         start: impl FnOnce(Context) -> F,
     ) -> Procedure<T> {
@@ -170,7 +188,7 @@ impl<T> Procedure<T> {
             return Demand::Done(output);
         }
 
-        // The mailbox does not know `T`, so convert its `Demand<()>`.
+        // The mailbox does not know `T`, so rebuild its `Demand<()>` as a `Demand<T>`.
         match self.context.mailbox().demand.take() {
             Some(Demand::Run(phase, steps)) => Demand::Run(phase, steps),
             Some(Demand::Pause(time)) => Demand::Pause(time),
@@ -187,7 +205,7 @@ impl<T> fmt::Debug for Procedure<T> {
     }
 }
 
-/// A procedure's handle to its driver.
+/// A procedure's handle to its driver. Each `async` method makes one [`Demand`].
 #[derive(Clone)]
 pub(super) struct Context(Arc<Mutex<Mailbox>>);
 
@@ -230,7 +248,7 @@ impl Context {
 
     async fn wait_for(&self, demand: Demand<()>) {
         self.mailbox().demand = Some(demand);
-        // The driver takes the demand before it polls again.
+        // Suspend until the next `resume`, which begins with an empty `demand`.
         poll_fn(|_| if self.mailbox().demand.is_some() { Poll::Pending } else { Poll::Ready(()) })
             .await;
     }

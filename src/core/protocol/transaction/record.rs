@@ -1,5 +1,13 @@
-//! The record of a transaction: the value of a [hidden key](Key::record) that decides whether its
-//! intents count.
+//! The record of a transaction: the value of a [hidden key](Key::record). It decides whether the
+//! transaction's *intents*, the provisional values on the keys that it writes, take effect.
+//!
+//! ```text
+//! state      1 byte: 0 for pending, 1 for committed
+//! each key   2 bytes of length, then the key
+//! optional   2 zero bytes, then 2 bytes of `read_windows`; only if pending and the count is not 0
+//! ```
+//!
+//! Numbers are little-endian. No key is empty, so a zero length is unambiguous.
 
 use bytes::{Buf, BufMut};
 
@@ -12,15 +20,14 @@ pub(super) struct Record {
     pub is_committed: bool,
     /// The written keys, in order.
     pub keys: Vec<Key>,
-    /// The number of full windows of keys that the transaction reads. Others wait that much longer
-    /// while it is pending.
+    /// The number of keys that the transaction reads, divided by the number that it processes at
+    /// once (a *window*). Each window takes more round trips, so a request that finds the
+    /// transaction pending waits longer before it aborts the transaction.
     pub read_windows: u16,
 }
 
 impl Record {
-    /// Encodes the record: 0 for pending or 1 for committed, then each key with a two-byte length
-    /// prefix. A pending record with nonzero `read_windows` ends with a zero length followed by
-    /// that count.
+    /// Encodes the record in the layout above.
     pub fn encode(&self) -> Value {
         let mut bytes = vec![u8::from(self.is_committed)];
         for key in &self.keys {

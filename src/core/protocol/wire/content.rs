@@ -1,4 +1,5 @@
-//! The two kinds of frame content, and the checks on them.
+//! The two kinds of content that a frame can carry, an [`Envelope`] and a [`PeerList`], and the
+//! limits that each must keep.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -65,7 +66,9 @@ impl FrameContent for Envelope {
 
 impl FrameContent for PeerList {
     const KIND: u8 = 2;
-    /// A full list in which every number, name and address is as long as it can be.
+    /// A full list in which everything is as long as it can be. After the list's length (2 bytes),
+    /// each node has its id (5), its name (1 for the length, and 63), its address (2 for the
+    /// length, and the text) and its time (10). Postcard writes numbers as varints.
     const MAX_BYTES: usize = 2 + MAX_NODES * (5 + 1 + 63 + 2 + MAX_ADDRESS_BYTES + 10);
 
     fn is_valid(&self) -> bool {
@@ -104,6 +107,7 @@ fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
         && ranges.is_sorted_by(|one, next| one.last < next.first)
 }
 
+/// Returns `true` if no range ends before it starts, and no floor is above its promise.
 fn are_valid_floors(floors: &[RangeFloor]) -> bool {
     floors
         .iter()

@@ -1,4 +1,8 @@
-//! Encodes and decodes frames: header, content and checksum.
+//! Encodes and decodes frames. Their [format](super#format), with the sizes in bytes:
+//!
+//! ```text
+//! | "KVW" (3) | version (1) | kind (1) | length (4) | content (length) | checksum (8) |
+//! ```
 
 use postcard::ser_flavors::Flavor;
 use xxhash_rust::xxh3::xxh3_64;
@@ -162,7 +166,8 @@ fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameE
     Ok(())
 }
 
-/// Decodes content, and checks that encoding it again gives the same bytes.
+/// Decodes content. Each message has exactly one valid (*canonical*) encoding, so this checks that
+/// encoding the content again gives the same bytes.
 fn decode<C: FrameContent>(bytes: &[u8]) -> Result<C, FrameError> {
     if bytes.len() > C::MAX_BYTES {
         return Err(FrameError::TooLong);

@@ -25,17 +25,18 @@ pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
     founders
 }
 
+/// A predicate on nodes.
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
 
 impl TopologyRecord {
-    /// Returns true if the cluster can keep its current ring: no change is in progress, or no read
-    /// uses the next ring yet.
+    /// Returns true if the cluster can keep its current ring. A ring change can abort until reads
+    /// use the next ring, which they do from [`Stage::ReadBoth`]. Also true without a change.
     pub fn can_abort(&self) -> bool {
         self.change.as_ref().is_none_or(|(stage, _)| *stage < Stage::ReadBoth)
     }
 
-    /// Returns the nodes that remain without `gone`, sorted by id: the members, plus a joining node
-    /// once its change can no longer abort.
+    /// Returns the nodes that remain if the nodes `gone` are removed, sorted by id. These are the
+    /// other members, plus a joining node once its change can no longer abort.
     pub fn survivors(&self, gone: &BTreeSet<NodeId>) -> Vec<Member> {
         let next = if self.can_abort() { &[] } else { self.next_members() };
         let joiners = next.iter().filter(|member| !self.members.contains(member));
@@ -54,9 +55,9 @@ impl TopologyRecord {
 
     /// Returns the voters that the next topology should have, or `None` if they are unchanged.
     ///
-    /// Drops voters that leave the ring or have lost their vote. Adds live members of both rings,
-    /// lowest id first, to reach an odd count. Also returns `None` if there are no voters, because
-    /// nobody could approve the change.
+    /// Drops the voters that leave the ring or have lost their vote (their election state). Fills
+    /// their seats with live nodes that are in both the current and the next ring, lowest id first.
+    /// Also returns `None` if there are no voters now, because nobody could approve the change.
     pub(crate) fn next_voters(
         &self,
         is_alive: NodeTest,
@@ -96,7 +97,10 @@ impl TopologyRecord {
         new_voters.sort_unstable();
 
         // The last voter stays until there is another. Otherwise nobody could ever vote again.
-        if new_voters.is_empty() || self.voters.is_empty() || new_voters == self.voters {
+        if new_voters.is_empty() {
+            return None;
+        }
+        if self.voters.is_empty() || new_voters == self.voters {
             return None;
         }
         Some(new_voters)

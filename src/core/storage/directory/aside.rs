@@ -1,9 +1,9 @@
 //! Removes a node's directory, or moves it aside.
 //!
-//! Recovery relies on the files it finds, which an operator may have mixed up. So instead of
-//! deleting a node's directory, it renames it to `_ASIDE.<name>.<number>` and tells the user.
-//! kvsim never loads or removes such a directory. A new node does the same with an existing
-//! directory of its name.
+//! Recovery relies on the files it finds, which an operator may have mixed up. So it does not
+//! delete a node's directory, but *moves it aside*: it renames the directory to
+//! `_ASIDE.<name>.<number>` and tells the user. A new node does the same with an existing directory
+//! of its name. kvsim never loads or removes a directory that was moved aside.
 
 use super::{Directory, display_path, rewrite};
 use crate::storage::disk::if_found;
@@ -23,7 +23,7 @@ impl Directory {
     /// Removes the directory of a node that has left, durably. Its files must be closed.
     ///
     /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one
-    /// with a foreign file.
+    /// with a *foreign* file, whose name is not that of a WAL file.
     pub fn remove_node(&self, name: &str) -> Result<(), StorageError> {
         // After recovery, deleting is safe: the caller ran this node and saw it leave.
         let is_recovered = lock(&self.aside).is_recovered;
@@ -77,15 +77,15 @@ impl Directory {
     /// Moves the directory `name` aside, and adds a notice that says `why`. Returns `true` if it
     /// existed.
     fn move_with_note(&self, name: &str, why: &str) -> Result<bool, StorageError> {
-        // The disk resolves the name, because some file systems ignore case.
+        // Open the directory instead of comparing names, because some file systems ignore case.
         let listing = if_found(self.disk.list(name))
             .map_err(|error| StorageError::reading(name, 0, &error))?;
         if listing.is_none() {
             return Ok(false);
         }
 
-        // An undo replays the session on a copy of the files, and the first run already saved the
-        // original.
+        // To undo commands, the prompt replays its session inside a `rewrite`. The replay gets here
+        // with a copy of a directory that the first run already moved aside, so delete the copy.
         let exists = |entry: &str| {
             self.disk.contains(entry).map_err(|error| StorageError::reading(name, 0, &error))
         };

@@ -1,17 +1,25 @@
 //! Detects a node directory that comes from a copy of the data directory.
 //!
-//! A copy has the same cluster id, and the newest topology in any WAL wins, so one foreign WAL
-//! could clear all keys. But a WAL cannot grow while its data directory is closed. A clean shutdown
-//! therefore records each WAL's end in the `_CLOSED` marker. The next open rejects any longer WAL,
-//! and removes the marker before appending.
+//! Suppose that a user copies the data directory, runs `clear --data` on the copy, and moves one of
+//! its node directories back. That *foreign* WAL has the right cluster id, and the newest topology
+//! in any WAL wins, so it would clear all keys of the original.
+//!
+//! But a WAL cannot grow while its data directory is closed. A clean shutdown therefore records
+//! each WAL's end in the `_CLOSED` marker. The next open rejects any longer WAL, and removes the
+//! marker before appending.
 //!
 //! A simulated cluster also records its virtual time there, because a node that is down cannot log
-//! it.
+//! it. After its checksum line, the marker has:
+//!
+//! ```text
+//! time=MICROSECONDS                    only for a simulated cluster
+//! NAME EPOCH SEQUENCE TOPOLOGY_HASH    one line for each node
+//! ```
 //!
 //! # Caveats
 //! - There is no marker after a crash, and it lists no WALs if a node was down or its WAL had
 //!   stopped. Any length is then accepted.
-//! - A shorter foreign WAL without a newer or conflicting topology looks like a backup.
+//! - A shorter foreign WAL without a newer or conflicting topology passes for a backup.
 
 use std::collections::BTreeMap;
 
@@ -25,16 +33,17 @@ use crate::types::{Epoch, Time};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalState {
     epoch: Epoch,
+    /// The number of its last record.
     sequence: u64,
-    /// A hash of the topology, because two copies can reach the same epoch by different changes.
-    topology: u64,
+    /// Needed because two copies can reach the same epoch by different changes.
+    topology_hash: u64,
 }
 
 impl WalState {
     /// Describes a WAL whose last record has the number `sequence`, and whose last `topology` has
     /// this `epoch`.
     pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> WalState {
-        WalState { epoch, sequence, topology: xxh3_64(topology) }
+        WalState { epoch, sequence, topology_hash: xxh3_64(topology) }
     }
 }
 
@@ -53,7 +62,8 @@ impl ClosedWals {
         !self.wals.is_empty()
     }
 
-    /// Fails with E105 if the WAL of `name` has gained records since shutdown.
+    /// Fails with E105 if the WAL of `name` has gained records since shutdown, or has a topology
+    /// that no WAL had.
     ///
     /// The length is ignored if the WAL `is_recovering`, because opening it may have appended a
     /// data loss record.
@@ -75,10 +85,11 @@ impl ClosedWals {
 
     /// Returns `true` if the marker proves that no WAL had the topology of `found`.
     fn is_foreign_topology(&self, found: WalState) -> bool {
-        // An older topology cannot be checked, because the marker has only the last one of each
-        // WAL.
-        let may_have_had =
-            |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
+        // The marker has only the last topology of each WAL, so a WAL that closed in a later epoch
+        // may have had any topology in the epoch of `found`.
+        let may_have_had = |closed: &WalState| {
+            closed.epoch > found.epoch || closed.topology_hash == found.topology_hash
+        };
         self.is_known() && !self.wals.values().any(may_have_had)
     }
 }
@@ -96,7 +107,8 @@ impl Directory {
         }
         if listing.names.iter().all(|name| wals.contains_key(name)) {
             for (name, wal) in wals {
-                lines += &format!("{name} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
+                let WalState { epoch, sequence, topology_hash } = wal;
+                lines += &format!("{name} {} {sequence} {topology_hash}\n", epoch.0);
             }
         }
         if !lines.is_empty() {
@@ -142,8 +154,8 @@ fn parse_line(line: &str) -> Option<(String, WalState)> {
     let (name, numbers) = line.split_once(' ')?;
     let numbers: Vec<u64> =
         numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
-    let [epoch, sequence, topology] = numbers[..] else { return None };
-    Some((name.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
+    let [epoch, sequence, topology_hash] = numbers[..] else { return None };
+    Some((name.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology_hash }))
 }
 
 /// Starts the line with the time, in microseconds. No name contains `=`.

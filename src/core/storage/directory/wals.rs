@@ -3,9 +3,9 @@
 //! The simulated cluster, the embedded store and a live node all start this way. A topology is only
 //! bytes here, so the caller decodes it, and says which nodes are members.
 //!
-//! The rules that they share are here. Each has its own loop over the WALs, because the loops do
-//! different work: a live node has only one WAL, the simulator replays all WALs in parallel, and
-//! the embedded store needs a server's id from some topology before it can open that server.
+//! This module has the rules that the three share. Each has its own loop over the WALs: a live node
+//! has only one WAL, the simulator replays all WALs in parallel, and the embedded store needs a
+//! server's id from some topology before it can open that server.
 
 use super::{Directory, node_uid};
 use crate::storage::StorageError;
@@ -17,8 +17,8 @@ use crate::types::sync::Arc;
 
 /// Returns the WAL identity of the node `name`.
 ///
-/// It does not depend on the node id, because that is known only once the WAL has been read. A
-/// directory belongs to one node at a time.
+/// The node id is always 0 here, because the real id is known only once the WAL has been read. The
+/// name is enough, because a directory belongs to one node at a time.
 pub fn wal_identity(cluster_uid: u64, name: &str) -> WalIdentity {
     WalIdentity { directory: name.to_owned(), uid: node_uid(cluster_uid, name, NodeId(0)) }
 }
@@ -63,7 +63,7 @@ impl WalSummary {
     }
 }
 
-/// The WALs that are corrupt or lack a segment.
+/// The WALs that are corrupt or lack a segment, each as its node's name and its error.
 ///
 /// Such a WAL is harmless if its node was removed. Only the newest topology can tell, and that may
 /// be in a WAL not yet read, so the errors are deferred until all have been read.
@@ -85,8 +85,8 @@ impl IncompleteWals {
     /// topology.
     pub fn refuse_needed(&self, members: &[&str]) -> Result<(), StorageError> {
         for (name, error) in &self.0 {
-            // A member's WAL would record any later join. With no members, this WAL may hold the
-            // newest topology.
+            // A node outside `members` cannot have joined later, because the members' WALs would
+            // record the join. But without members, its WAL may hold the newest topology.
             if members.is_empty() || members.contains(&name.as_str()) {
                 return Err(error.clone());
             }
@@ -100,8 +100,8 @@ impl IncompleteWals {
     }
 }
 
-/// Fails with E102 if WALs were lost. Call it when no WAL has a topology, with the directories that
-/// are `without_wal`.
+/// Checks that a cluster in which no WAL has a topology is really empty. Fails with E102 if its
+/// WALs were lost instead. `without_wal` lists the node directories that have no WAL.
 pub fn expect_empty_cluster(
     directory: Option<&Directory>,
     without_wal: &[String],

@@ -1,9 +1,11 @@
-//! Stores the per-key Paxos ballots that updates use: see
-//! [`operation`](crate::protocol::operation).
+//! Stores the Paxos ballot of each key. An *update* (an atomic read-modify-write) first prepares a
+//! ballot, and then writes its entry with that ballot as the version: see
+//! [`operation`](crate::protocol::operation). Unlike a plain put, that entry has a
+//! [lineage](super#lineage).
 //!
 //! A ballot is stored as the version of a tombstone under a [hidden key](Key::ballot), so it is
-//! logged, copied, repaired and purged like any entry. Once it is purged, the floor rejects
-//! everything that the ballot would have.
+//! logged, copied, repaired and purged like any entry. It is purged only once the
+//! [floor](super#floors-and-promises) has reached it, and the floor then rejects lower versions.
 //!
 //! An entry with a lineage is not cached, because the cache holds only values.
 
@@ -28,16 +30,16 @@ impl Store {
     }
 
     /// Returns the highest ballot that was prepared or accepted for `key`, or [`Version::ZERO`].
-    /// Call it after the put or the read that it belongs to.
+    /// A replica includes it in its reply to a put or a read. Call it after that put or read.
     ///
-    /// The accepted ballot matters once the prepared one is purged: a late put below it must not
-    /// count.
+    /// The accepted ballot matters once the prepared one is purged: a late put with a lower version
+    /// must still not count as a vote.
     #[inline]
     pub fn key_ballot(&self, key: &Key) -> Version {
         if self.has_updates() { self.find_ballot(key) } else { Version::ZERO }
     }
 
-    /// Returns `true` if the store has ever had a hidden key or a lineage.
+    /// Returns `true` if the store has seen an entry for which [`is_update`] holds.
     #[inline]
     pub(super) fn has_updates(&self) -> bool {
         self.has_updates.load(Ordering::Acquire)
@@ -46,6 +48,7 @@ impl Store {
     #[cold]
     fn find_ballot(&self, key: &Key) -> Version {
         let shard = self.table.lock(key.token());
+        // The shard holds no entry from an update.
         if shard.updated == 0 {
             return Version::ZERO;
         }
@@ -62,8 +65,11 @@ impl Store {
         prepared.max(accepted)
     }
 
-    /// Deletes values first written at or before `cleared_before` that an update has since
-    /// rewritten at a higher version. O(keys) if the store has seen an update.
+    /// Deletes the old values that a clear of all versions up to `cleared_before` would miss.
+    /// O(keys) if the store has seen an update.
+    ///
+    /// An update that changes nothing still stores the old value again, with its ballot as the
+    /// version. So a value written before the clear can have a version after it.
     ///
     /// # Errors
     /// Any error stops the WAL, because the caller is partway through a topology change that only a
@@ -90,7 +96,8 @@ impl Store {
             let Some(tombstone) = entry.and_then(|entry| entry.after_clear(cleared_before)) else {
                 continue;
             };
-            // This can fail too, because it rereads the old entry to break the tie.
+            // The tombstone has the entry's own version, so `absorb` rereads the entry to break the
+            // tie. That read can fail too.
             match self.absorb(self.epoch(), &key, &tombstone) {
                 Ok(_) => {}
                 Err(StoreRefusal::Wal(error)) => return Err(self.wal.fail(error).into()),

@@ -11,20 +11,20 @@
 //!   +--------------------------------------------------+-------------------------+
 //! ```
 //!
-//! [`runs`] chooses the run. Records keep their order, and one is dropped only if a replay does not
-//! need it:
+//! [`runs`] chooses the run. A record is either an *entry* (a write to a key) or a *control
+//! record*, such as a [floor or promise](super#floors-and-promises). Records keep their order,
+//! and one is dropped only if a replay of the WAL does not need it:
 //!
-//! - **A hidden entry**, which a later record replaced or discarded. The later record is provably
-//!   fsynced before the run is removed. Otherwise a power loss or undetected corruption could lose
-//!   both entries.
+//! - **A hidden entry**, which a later record replaced or discarded. The later record is fsynced
+//!   before the run is removed. Otherwise a power loss could lose both.
 //! - **A droppable entry** (a tombstone or expired value at or below its floor), but only if no
-//!   older segment has a hidden entry. That could be an older value of the same key, which a replay
-//!   would resurrect.
-//! - **A discard of whole ranges**, but only if the run starts at the oldest segment, so that
-//!   everything it discards is dropped with it. Discards after a retained floor or promise are
-//!   kept, because they may reset part of it.
-//! - **A floor, promise or clear** that is no longer the highest anywhere in its range. A floor
-//!   subsumes a promise.
+//!   older segment has a hidden entry. The hidden entry could be an older value of the same key,
+//!   which a replay would resurrect once the tombstone is gone.
+//! - **A discard**, which deletes all earlier entries in some token ranges, but only if the run
+//!   starts at the oldest segment, so that those entries are dropped with it. A discard also resets
+//!   floors and promises, so it is kept if an earlier floor or promise is kept.
+//! - **A floor, promise or clear** (a discard up to some version) that is no longer the highest
+//!   anywhere in its range. A floor also replaces a promise that is not above it.
 //! - **Any other control record** that is not the newest of its kind.
 //!
 //! Concurrent writes are safe: they never go into the run, so they can only make more of it
@@ -49,23 +49,24 @@ pub struct CompactionState {
     capacity: u64,
     /// The WAL at the last search for a run. Searching again is pointless until it changes.
     last_search: Option<WalShape>,
-    /// The live entry bytes at the last search. This detects deletes, which free a lot but barely
-    /// grow the WAL.
-    last_live: u64,
+    /// The bytes of live entries at the last search. Deletes free many bytes but barely grow the
+    /// WAL, so a drop in this number triggers a search too.
+    last_live_bytes: u64,
 }
 
 impl CompactionState {
     pub fn new(segment_bytes: u32) -> CompactionState {
         let capacity = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
-        CompactionState { running: None, capacity, last_search: None, last_live: 0 }
+        CompactionState { running: None, capacity, last_search: None, last_live_bytes: 0 }
     }
 }
 
 /// The properties of a WAL that decide whether a search for a run can find something new.
 #[derive(Debug, PartialEq)]
 struct WalShape {
+    /// The ordinals of all segments.
     ordinals: Vec<u32>,
-    /// See [`ControlRecords::changes`].
+    /// The number of discards, floors and promises so far.
     changes: u64,
     /// The size of the open segment, in steps of 1 / [`SEARCHES`] of its capacity.
     filled: u64,
@@ -89,7 +90,7 @@ pub struct Compaction {
     writer: CompactionWriter,
     /// The ordinals of the input segments.
     run: RangeInclusive<u32>,
-    /// `true` if droppable entries are dropped.
+    /// `true` if droppable entries can be dropped, because no older segment has a hidden entry.
     drops_entries: bool,
     /// `true` while discards can be dropped: the run begins the WAL, and no floor or promise was
     /// kept so far.
@@ -187,8 +188,8 @@ impl Store {
         &self,
         compacting: &mut CompactionState,
     ) -> Result<Option<Compaction>, StorageError> {
-        // Search again right after closing a segment, because an idle store may not be called
-        // again.
+        // If the first search closes the open segment, a second one follows at once, because an
+        // idle store may get no further call.
         for _ in 0..2 {
             let Some(segments) = self.segment_usage(compacting) else { break };
             let is_cluttered = self.is_cluttered(compacting.capacity);
@@ -215,11 +216,10 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns `true` if the table holds too many droppable entries. `capacity` is that of a
-    /// segment.
-    fn is_cluttered(&self, capacity: u64) -> bool {
+    /// Returns `true` if droppable entries take up too much of the table, and so of the memory.
+    fn is_cluttered(&self, segment_capacity: u64) -> bool {
         let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
-        let allowance = capacity / CLUTTER_ALLOWANCE_BYTES;
+        let allowance = segment_capacity / CLUTTER_ALLOWANCE_BYTES;
         droppable > (entries - droppable) / CLUTTER_PARTS + allowance
     }
 
@@ -237,11 +237,12 @@ impl Store {
         compacting.last_search = Some(shape);
 
         let live_bytes = self.table.kept_bytes();
-        let has_shrunk = live_bytes < compacting.last_live - compacting.last_live / SHRINK_PARTS;
+        let last_live_bytes = compacting.last_live_bytes;
+        let has_shrunk = live_bytes < last_live_bytes - last_live_bytes / SHRINK_PARTS;
         if is_same_shape && !has_shrunk {
             return None;
         }
-        compacting.last_live = live_bytes;
+        compacting.last_live_bytes = live_bytes;
 
         let entries = self.table.usage();
         let mut control = self.control();
@@ -329,7 +330,8 @@ impl Store {
     ) -> Result<Option<RecordBody>, StorageError> {
         let body = self.wal.read(at)?.body;
         if !has_range(&body) {
-            // A newer record may have superseded it during the compaction.
+            // Of these records only the newest of each kind counts, and a newer one may have been
+            // logged during the compaction.
             let is_latest = self.latest(body.kind()) == Some(at);
             return Ok(if is_latest { Some(body) } else { None });
         }
@@ -344,7 +346,7 @@ impl Store {
             return Ok(None);
         }
 
-        // A later discard may limit this floor or promise, so the discards stay from here on.
+        // A later discard may reset part of this floor or promise, so keep all later discards.
         if is_floor(&body) {
             compaction.drops_discards = false;
         }
@@ -359,23 +361,24 @@ impl Store {
         // stop the WAL.
         writer.flush()?;
 
-        // After a restart the clock resumes from the newest time in the WAL, and must not reuse a
-        // dropped version.
+        // After a restart the clock resumes from the newest time in the WAL. Log the newest time of
+        // a dropped entry, so that the clock cannot issue that entry's version again.
         let newest = records.newest_dropped.max(self.control().discarded_in(&run));
         self.log_time(newest)?;
-        // The records that supersede the dropped ones may still be staged.
+
+        // The newer records that replace the dropped ones may not be on disk yet.
         self.wal.sync()?;
-        // The no-op proves that fsync. Without it, recovery could mistake corruption of those
-        // records for a torn write, and a key whose old entry was compacted away would silently
-        // appear deleted.
+        // Every record states how far the WAL was fsynced, so a no-op proves the fsync above.
+        // Without the proof, recovery could mistake a corrupt newer record for a torn write and cut
+        // it off. The key's old entry is gone too by then, so the key would silently vanish.
         self.log_noop()?;
         self.wal.sync()?;
 
         // Switch to the copies.
         let mut copied = records.copied.into_iter();
-        let mut output = None;
+        let mut output_segment = None;
         self.wal.finish_compaction(writer, &mut |from, to| {
-            output = Some(to.segment);
+            output_segment = Some(to.segment);
             // The WAL reports the records in the order in which they were copied, so this finds the
             // next one.
             match copied.find(|(at, _)| *at == from) {
@@ -398,15 +401,16 @@ impl Store {
         }
 
         let mut control = self.control();
-        control.finish_compaction(&run, output, newest);
+        control.finish_compaction(&run, output_segment, newest);
         for (at, body) in &records.dropped_controls {
-            control.uncount(*at, body);
+            control.remove_live(*at, body);
         }
         Ok(())
     }
 }
 
-/// Returns `true` if a floor, promise or clear is still the highest somewhere in its range.
+/// Returns `true` if a floor, promise or clear is still the highest somewhere in its range. Any
+/// other record counts as in force.
 pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
     match *body {
         RecordBody::Discard { ref ranges, upto } => {

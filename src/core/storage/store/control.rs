@@ -1,7 +1,15 @@
 //! Control records: every WAL record that is not a write to a key.
 //!
-//! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations, so
-//! that compaction can keep the live ones.
+//! There are two groups:
+//!
+//! - Node state, where only the newest record of each kind counts: the topology, the clock, the
+//!   recovering flag, the boot id, the *ballot* (election state) and the gossip incarnation.
+//! - Changes to token ranges, where many records count at once: *discards*, which drop the entries
+//!   of ranges, and [floors and promises](super#floors-and-promises).
+//!
+//! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations and
+//! sizes, from which [compaction](super::compaction) learns what to keep and what it can reclaim.
+//! Maps "by segment" are keyed by [`Location::segment`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -10,7 +18,8 @@ use super::*;
 use crate::storage::record::{KIND_BALLOT, KIND_INCARNATION};
 use crate::storage::table::{Usage, UsageBySegment};
 
-/// The state held in last-writer-wins control records.
+/// The node's state, from the newest control record of each kind. See [`RecordBody`] for the
+/// meaning of the values.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LatestRecords {
     /// The location of the newest record, by [`RecordBody::kind`].
@@ -29,25 +38,26 @@ pub struct ControlRecords {
     pub latest: LatestRecords,
     /// The locations of the live records.
     live: BTreeSet<Location>,
-    /// The bytes of the live records. Discards of whole ranges are the droppable ones.
+    /// The bytes of the live records. Discards of whole ranges count as droppable, and all other
+    /// records as kept.
     usage: UsageBySegment,
     /// The bytes of superseded records, by segment.
     superseded: BTreeMap<u32, u64>,
-    /// The newest timestamp of a discarded entry, by segment. It may appear nowhere else in the
-    /// WAL.
+    /// The newest timestamp of a discarded entry, by segment. A compaction logs it before dropping
+    /// the entries, because the clock must resume after it at the next start.
     discarded: BTreeMap<u32, Time>,
     /// The number of live floors and promises.
     pub floors: u64,
-    /// The floors and promises that were still in force at the last check.
+    /// The live floors and promises that [`ControlRecords::find_outdated`] has not found outdated.
     floors_in_force: BTreeMap<Location, RecordBody>,
     /// The bytes of outdated floors and promises, by segment. They count in `usage`, but compaction
     /// will drop them.
     pub outdated: BTreeMap<u32, u64>,
-    /// The end of the newest record. A duplicate request logs nothing, but must still wait for this
-    /// commit.
+    /// The end of the newest record. A duplicate request logs nothing, but the original's record
+    /// may still be staged, so its reply waits until this position is committed.
     pub position: WalPosition,
-    /// The number of discards, floors and promises so far. Each may have turned records into
-    /// garbage.
+    /// The number of discards, floors and promises so far. Each may have made records obsolete, so
+    /// compaction looks for work again when this number grows.
     pub changes: u64,
 }
 
@@ -55,7 +65,7 @@ impl ControlRecords {
     /// Registers a control record that was appended or replayed.
     pub fn add(&mut self, at: Location, body: &RecordBody) {
         self.position = at.into();
-        self.count(at, body);
+        self.add_live(at, body);
         match body {
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
                 // These apply to ranges, so a newer one of the same kind does not simply supersede
@@ -72,7 +82,7 @@ impl ControlRecords {
         }
 
         if let Some(old) = self.latest.locations.insert(body.kind(), at) {
-            self.uncount(old, body);
+            self.remove_live(old, body);
             add_bytes(&mut self.superseded, old);
         }
     }
@@ -88,14 +98,15 @@ impl ControlRecords {
             Some(latest) => *latest = to,
             None => {}
         }
-        self.uncount(from, body);
-        self.count(to, body);
+        self.remove_live(from, body);
+        self.add_live(to, body);
     }
 
     /// Returns the kept and droppable bytes of live records, by segment.
     pub fn usage(&self) -> BTreeMap<u32, Usage> {
         let mut by_segment: BTreeMap<u32, Usage> = self.usage.0.iter().copied().collect();
-        // A compaction that keeps a floor keeps the discards after it too.
+        // A discard may reset part of an earlier floor or promise, so compaction keeps it with that
+        // record. While there is any floor or promise, count no discard as droppable.
         if self.floors > 0 {
             for usage in by_segment.values_mut() {
                 *usage = Usage { kept: usage.bytes(), droppable: 0 };
@@ -104,15 +115,16 @@ impl ControlRecords {
         by_segment
     }
 
-    /// Finds the floors and promises that are no longer in force.
+    /// Counts the floors and promises that are no longer in force as `outdated`. A higher one may
+    /// have replaced them, or a discard may have reset them.
     pub fn find_outdated(&mut self, is_in_force: impl Fn(&RecordBody) -> bool) {
         for (at, _) in self.floors_in_force.extract_if(.., |_, body| !is_in_force(body)) {
             add_bytes(&mut self.outdated, at);
         }
     }
 
-    /// Returns the bytes of hidden entries in a segment: all but control records and the table's
-    /// `entries`.
+    /// Returns the bytes of a segment's *hidden* entries, which a later record has replaced or
+    /// discarded. They are what remains besides control records and the table's live `entries`.
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
         let live_controls = self.usage.get(info.segment).bytes();
         let controls = live_controls + segment_total(&self.superseded, info);
@@ -142,8 +154,9 @@ impl ControlRecords {
     /// Records that these segments were compacted into `output`, which is `None` if no record was
     /// kept.
     ///
-    /// `logged_time` is the newest timestamp among the dropped entries, which a clock record
-    /// preserves. Entries discarded since then were copied to the output.
+    /// The compaction has logged `logged_time`, the newest timestamp among the entries it dropped.
+    /// If a newer entry was discarded after that, its record was copied, so `output` inherits its
+    /// timestamp.
     pub fn finish_compaction(
         &mut self,
         segments: &RangeInclusive<u32>,
@@ -153,8 +166,7 @@ impl ControlRecords {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
         self.outdated.retain(|segment, _| !segments.contains(segment));
-        // The output's ordinal may lie inside the range, and `relocate` may have counted bytes for
-        // it.
+        // `output` may be one of `segments`. Keep the bytes that `relocate` has counted for it.
         self.superseded
             .retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
         if let Some(output) = output
@@ -164,7 +176,8 @@ impl ControlRecords {
         }
     }
 
-    fn count(&mut self, at: Location, body: &RecordBody) {
+    /// Registers that a record is live.
+    fn add_live(&mut self, at: Location, body: &RecordBody) {
         self.live.insert(at);
         if is_floor(body) {
             self.floors += 1;
@@ -174,7 +187,7 @@ impl ControlRecords {
     }
 
     /// Registers that a record is no longer live.
-    pub fn uncount(&mut self, at: Location, body: &RecordBody) {
+    pub fn remove_live(&mut self, at: Location, body: &RecordBody) {
         self.live.remove(&at);
         self.floors_in_force.remove(&at);
         if is_floor(body) {
@@ -232,8 +245,8 @@ impl Store {
         self.failure().is_none() && self.control().latest.lost == LostData::Unsynced
     }
 
-    /// Returns the id of the last boot that acknowledged unsynced writes, or `None` if no such
-    /// write is at risk.
+    /// Returns the id of the machine boot during which the node last acknowledged unsynced writes,
+    /// or `None` if no such write is at risk. A reboot since then may have lost those writes.
     pub fn boot(&self) -> Option<u128> {
         self.control().latest.boot
     }
@@ -258,8 +271,8 @@ impl Store {
         }
     }
 
-    /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes
-    /// nothing. For checkers.
+    /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. For the
+    /// simulator's checkers, which must not cause writes.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         // Reading a staged record would write it first.
         let is_staged = self.latest(KIND_BALLOT).is_some_and(|at| self.wal.is_staged(at));
@@ -296,7 +309,10 @@ impl Store {
     ///
     /// Fsync, under every policy, before any response that depends on it.
     pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<WalPosition> {
-        Ok(self.log_if(RecordBody::Ballot { encoded: ballot.to_vec() }, |_| true)?)
+        let record = RecordBody::Ballot { encoded: ballot.to_vec() };
+        let mut control = self.control();
+        self.append(&mut control, self.epoch(), record)?;
+        Ok(control.position)
     }
 
     /// Returns the highest logged incarnation, or 0 before the first.

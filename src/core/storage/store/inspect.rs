@@ -32,8 +32,8 @@ impl Store {
         self.wal.progress()
     }
 
-    /// Lets `follower` [read](WalFollower::read) this store's WAL from `disk`. Compaction must not
-    /// run concurrently.
+    /// Lets `follower` [read](WalFollower::read) this store's WAL from `disk`, and decode the
+    /// `last` few new records. Compaction must not run concurrently.
     pub fn follow_wal(
         &self,
         follower: &mut WalFollower,
@@ -43,8 +43,8 @@ impl Store {
         follower.read_open(disk, &self.wal, last)
     }
 
-    /// Returns the unwritten records in order. A stopped WAL returns none, because it will never
-    /// write them.
+    /// Returns the records that are appended but not yet written to a file, in order. A WAL that
+    /// has stopped after a failure returns none, because it will never write them.
     pub fn staged_records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         let _ = self.wal.scan_staged(&mut |_, record| records.push(record));
@@ -55,15 +55,19 @@ impl Store {
 /// Finds the obsolete records of a WAL: those that a replay does not need, and that [compaction]
 /// can drop.
 ///
-/// Replays the records into a private table, so the WAL need not be open. Only later records make a
-/// record obsolete, so a suffix of the WAL is enough, except for a tombstone that arrived below an
-/// earlier floor. A discard of whole ranges is never reported, because that depends on which
-/// segments are compacted.
+/// Call `push` with each record, then `finish`. The records are replayed into a private table, so
+/// the WAL need not be open. A record normally becomes obsolete through a later record, so it is
+/// enough to push the end of the WAL.
+///
+/// Two kinds of obsolete record go unreported:
+/// - A tombstone below a [floor](crate::types::RangeFloor), if the floor's record was not pushed.
+/// - A discard of whole ranges. Whether compaction can drop it depends on which segments are
+///   compacted.
 #[derive(Debug)]
 pub struct ObsoleteRecords {
     table: Table,
     control: ControlRecords,
-    /// The floors, promises and discards, each with its index.
+    /// The records that apply to token ranges (floors, promises and discards), each with its index.
     range_records: Vec<(usize, RecordBody)>,
     /// The length of each record.
     lengths: Vec<u32>,
@@ -86,7 +90,7 @@ impl ObsoleteRecords {
     pub fn push(&mut self, body: &RecordBody) {
         let index = self.lengths.len();
         let length = encoded_len(body) as u32;
-        // Nothing reads this location, so its offset can be the record's index.
+        // No file is read at this location, so the offset holds the record's index for `finish`.
         let at = Location { segment: 0, offset: index as u32, length };
         replay(&self.table, &mut self.control, at, body);
         self.lengths.push(length);
@@ -97,7 +101,8 @@ impl ObsoleteRecords {
 
     /// Returns one item per record, in order: its length in bytes if obsolete, otherwise `None`.
     pub fn finish(self) -> Vec<Option<u32>> {
-        // Start with every record, and clear those that a replay needs.
+        // Assume that every record is obsolete, then clear those that a replay needs: the current
+        // entry of each key, the latest control record of each kind, and range records in force.
         let mut obsolete: Vec<_> = self.lengths.into_iter().map(Some).collect();
         for shard in self.table.lock_each() {
             for (_, slot) in shard.current_within(TokenRange::ALL) {

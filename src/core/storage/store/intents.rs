@@ -1,8 +1,11 @@
 //! Finds the intents and transaction records of unfinished
 //! [transactions](crate::protocol::transaction).
 //!
-//! For a key with an intent, listings and counts describe the old value. Such an entry is never
-//! purged, even if the old value is deleted or expired.
+//! An *intent* is a transaction's pending write, which a key's entry holds beside the old value. A
+//! transaction's *record* is a hidden key that decides whether its intents count.
+//!
+//! For a key with an intent, listings and counts describe the old value. An entry with an intent is
+//! never purged, even if the old value is deleted or expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +29,8 @@ impl Store {
         found
     }
 
-    /// Groups the intents under `keys` by transaction. A transaction record alone yields an empty
-    /// group.
+    /// Returns the transactions that `keys` belong to, each with those of the keys that hold its
+    /// intents. The list is empty if `keys` has only the transaction's record.
     ///
     /// # Errors
     /// An intent cannot be read from the WAL.

@@ -1,6 +1,11 @@
 //! Operations on token ranges: paging, epoch changes, discards, floors and promises.
 //!
-//! Changes are only staged. Except for expiry, the caller must fsync them before replying.
+//! Ring changes and repair use these to copy, compare and drop ranges. A *discard* removes entries
+//! without leaving tombstones. The [parent module](super) defines floors, promises and lineages,
+//! and [`Key::is_hidden`] hidden keys.
+//!
+//! Changes are only staged in the WAL. Except for expiry, the caller must fsync them, up to the
+//! returned position, before replying.
 
 use super::*;
 use crate::types::Token;
@@ -81,7 +86,8 @@ impl Store {
         Ok((entries, more || is_cut))
     }
 
-    /// Like [`Store::entries`], for `keys` in order, skipping missing ones.
+    /// Like [`Store::entries`], for `keys` in order, skipping missing ones. The flag is `true` if
+    /// some did not fit in `bytes`.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -101,7 +107,7 @@ impl Store {
     /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether
     /// any remain.
     ///
-    /// `buffered_entry` supplies entries that were read ahead.
+    /// `buffered_entry` returns an entry that was read ahead, or `None` to read it now.
     pub(super) fn read_page(
         &self,
         page: Vec<(Key, Slot)>,
@@ -136,8 +142,8 @@ impl Store {
         self.each_entry_except(|_, _| false, visit)
     }
 
-    /// Like [`Store::each_entry`], without the [plain values](Store::has_plain_value) that the
-    /// caller knows already. `is_known` runs under the lock of a shard.
+    /// Like [`Store::each_entry`], but skips a [plain value](Store::has_plain_value) if `is_known`
+    /// accepts its key and version. `is_known` runs under the lock of a shard.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -209,7 +215,8 @@ impl Store {
         discard: &[TokenRange],
         cleared_before: Version,
     ) -> StoreResult<WalPosition> {
-        // The lock order puts the read-ahead first, so this cannot wait for the check below.
+        // A new epoch frees the read-ahead buffer. Its lock must be taken before `control`, so the
+        // epoch is checked here, and again under `control`.
         if epoch > self.epoch() {
             self.forget_read_ahead();
         }
@@ -225,9 +232,9 @@ impl Store {
         self.discard_locked(&mut control, &mut shards, epoch, discard, Version::MAX)?;
         self.discard_locked(&mut control, &mut shards, epoch, &[TokenRange::ALL], cleared_before)?;
 
-        // The topology comes last, because once it is logged the discards are never repeated.
-        // Discards without it are harmless: the node does not serve those ranges at the older
-        // epoch, or they are being cleared anyway.
+        // Log the topology last, because once it is logged the discards are never repeated. A crash
+        // that keeps only the discards is harmless: the node does not serve those ranges at the
+        // older epoch, or they are being cleared anyway.
         self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
         Ok(control.position)
@@ -254,14 +261,14 @@ impl Store {
         Ok(())
     }
 
-    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot,
-    /// on which a prepare may rely.
+    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its key's
+    /// Paxos ballot, because an update that has prepared the ballot may rely on it.
     pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
-    /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it,
-    /// so it was deleted.
+    /// Applies a delete that this store has missed. Another replica lacks `key` and has this
+    /// `floor`, so a value at or below the floor was deleted, and is dropped here too.
     ///
     /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
     pub(crate) fn drop_deleted(
@@ -295,8 +302,9 @@ impl Store {
             }
         }
 
-        // Compaction normally skips the last two segments. If a lot was freed, roll twice so that
-        // it can start now.
+        // Compaction normally skips the last two segments. If most of the WAL has expired, begin
+        // two new segments so that compaction can start now: one with the tombstones, and one with
+        // a no-op.
         let frees_most = freed_bytes > self.wal.bytes() / 2;
         if frees_most {
             self.wal.close_segment();
@@ -373,8 +381,9 @@ impl Store {
                 continue;
             }
 
-            // One record for each shard, under its lock. A single record would precede puts that a
-            // later shard still accepts and then discards, and a replay would keep those.
+            // Log one record per shard, under its lock. If one record covered all shards, a later
+            // shard could accept a put after that record and then discard it, but a replay would
+            // keep the put.
             let record = RecordBody::Discard { ranges: ranges.clone(), upto };
             self.append(&mut control, epoch, record)?;
             for range in ranges {
@@ -423,10 +432,11 @@ impl Store {
         Ok(control.position)
     }
 
-    /// Inherits the `floors` of a replica that is about to send its entries. Idempotent.
+    /// Prepares to receive the entries of a *sender*, a replica with these `floors`. Idempotent.
     ///
-    /// Adopts the sender's promises. Also drops entries received since the range began to move that
-    /// the sender would have rejected, because their keys are permanently deleted there.
+    /// Since the range began to move here, this store may have accepted puts at or below the
+    /// sender's floor, where such versions count as deleted. It drops those entries, and adopts the
+    /// sender's promises. The caller raises the floors later, once all entries have arrived.
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             self.discard(epoch, &self.tokens_below_floor(range, floor))?;
@@ -460,8 +470,7 @@ impl Store {
         tokens
     }
 
-    /// Returns the floors and promises in `ranges`, ascending. Pieces that have neither are left
-    /// out.
+    /// Returns the floors and promises in `ranges`, ascending, without the parts that have neither.
     pub fn floors(&self, ranges: &[TokenRange]) -> Vec<RangeFloor> {
         let parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
         parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
@@ -487,7 +496,8 @@ impl Store {
         if self.epoch() == epoch { Ok(control) } else { Err(StoreRefusal::Epoch(self.epoch())) }
     }
 
-    /// Removes discarded entries from the cache, and registers their times.
+    /// Removes discarded entries from the cache. Also records their timestamps, which compaction
+    /// must preserve so that the clock does not reuse a version after a restart.
     fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
         for (key, slot) in discarded {
             control.add_discarded(slot.at.segment, slot.version.time);

@@ -1,11 +1,13 @@
 //! Read-ahead for range transfers.
 //!
-//! Pages are in token order but the WAL is in write order, so each entry costs a system call, and a
-//! seek on a cold disk. The entries of a few hundred pages are dense enough to read in one pass
-//! over the WAL.
+//! A transfer reads its ranges as a *stream* of *pages*: batches of entries in token order. The
+//! values are in the WAL, which is in write order, so each entry costs a system call, and a seek on
+//! a cold disk. The entries of a few hundred pages are dense enough to read in one pass over the
+//! WAL.
 //!
-//! The table still determines a page's contents. A buffered record is used only if the table still
-//! points to it, so writes, discards and compaction need not invalidate the buffer.
+//! The store's in-memory table, which has a [`Slot`] with each key's location in the WAL, still
+//! determines a page's contents. A buffered record is used only if the table still points to it, so
+//! writes, discards and compaction need not invalidate the buffer.
 //!
 //! Caveat: a store reads ahead for one stream at a time, which bounds the memory. The others read
 //! entry by entry.
@@ -19,16 +21,16 @@ use crate::types::Token;
 /// The records that were read ahead for one stream.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The ranges of that stream, and the last key of its last page. Two streams may have the same
-    /// ranges.
+    /// The ranges of that stream.
     ranges: Vec<TokenRange>,
+    /// The key after which its next page begins. It tells apart two streams with the same ranges.
     cursor: Option<Key>,
     /// The records that no page has taken yet, in key order.
     records: VecDeque<BufferedRecord>,
     /// The records' bytes in the same order, so that each page is contiguous.
     buffer: Vec<u8>,
-    /// The last location that was read and verified. After an error the buffer lacks the later
-    /// ones.
+    /// The last location, in WAL order, that was read and verified. If a read has failed, the
+    /// records after this location are missing from the buffer.
     read_upto: Option<Location>,
 }
 
@@ -94,8 +96,8 @@ impl ReadAhead {
 }
 
 impl Store {
-    /// Like [`Store::entries`], but reads ahead for the stream's next pages. `limits` sets the
-    /// sizes.
+    /// Like [`Store::entries`], but reads ahead for the stream's next pages. Returns the page
+    /// that follows the key `after`, and whether more pages follow.
     ///
     /// # Errors
     /// A record of this page cannot be read.
@@ -118,8 +120,10 @@ impl Store {
             read_ahead.fill(&self.wal, candidates, limits.read_ahead_bytes);
         }
 
-        // The buffer may belong to another stream, which must not wait for this page's reads.
-        if read_ahead.ranges != ranges || read_ahead.cursor.as_ref() != after {
+        // If the buffer belongs to another stream, read this page without it. Release the lock
+        // first, so that the other stream does not wait for these reads.
+        let is_of_other_stream = read_ahead.ranges != ranges || read_ahead.cursor.as_ref() != after;
+        if is_of_other_stream {
             drop(read_ahead);
             let (entries, is_cut) = self.read_page(page, limits.page_bytes, |_, _| None)?;
             return Ok((entries, more || is_cut));

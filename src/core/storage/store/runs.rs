@@ -1,13 +1,26 @@
 //! The compaction policy: chooses which segments to compact, and when to close the open segment
 //! early.
 //!
-//! Normally it picks the run that frees the most bytes among those that are at least half garbage.
-//! But droppable entries also use memory, and may be scattered among live ones. If there are too
-//! many, the segments that hold them or block their removal are compacted regardless, oldest first.
+//! A compaction copies the needed records of a *run* of adjacent closed segments into one new
+//! segment. The rest is *garbage*. Three kinds of record can be garbage:
 //!
-//! The two newest segments are skipped unless the WAL is *wasteful*: several times the size of its
-//! live records. That happens after a clear or a mass delete, and further writes may never come to
-//! age those segments.
+//! - A *hidden* entry, which a later record has replaced or discarded. It is always garbage.
+//! - A [*droppable*](super#floors-and-promises) entry: a tombstone or an expired value that repair
+//!   has released. It is garbage only if the segments before the run are *clean*, which means
+//!   without hidden entries. Otherwise a replay could bring back the value that it has replaced.
+//! - A *discard*, the record that drops the entries of token ranges. It is garbage only if the run
+//!   begins with the oldest segment, because it may still apply to entries in older ones.
+//!
+//! [`choose`] takes the first of these steps that applies:
+//!
+//! 1. Compact the run with the most garbage, among those that are at least half garbage.
+//! 2. If the table is *cluttered* with droppable entries, which use memory too, compact the oldest
+//!    segments that hold such entries or are not clean, however little garbage they have.
+//! 3. Close the open segment, if that lets step 1 or 2 reach its garbage.
+//!
+//! Step 1 skips the newest closed segment, unless the WAL is *wasteful*: several times the size of
+//! its live records. That happens after a clear or a mass delete, and further writes may never come
+//! to start newer segments.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -15,11 +28,11 @@ use std::ops::RangeInclusive;
 /// A segment's space usage, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SegmentUsage {
-    /// The ordinal.
+    /// The ordinal, which identifies the segment.
     pub segment: u32,
     /// `true` if it takes no more records.
     pub closed: bool,
-    /// All records.
+    /// All records, without the segment header.
     pub payload: u64,
     /// The records that every compaction keeps.
     pub kept: u64,
@@ -43,15 +56,16 @@ pub enum CompactionChoice {
     Wait,
 }
 
-/// Chooses the next action. `capacity` is that of a segment, in bytes. `is_cluttered` means that
-/// the table has too many droppable entries.
+/// Chooses the next action. `segments` are all segments, oldest first, and `capacity` is the size
+/// limit of one, in bytes. `is_cluttered` means that the table has too many droppable entries.
 pub fn choose(segments: &[SegmentUsage], capacity: u64, is_cluttered: bool) -> CompactionChoice {
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
 
     let live: u64 = segments.iter().map(|usage| usage.kept).sum();
     let payload: u64 = segments.iter().map(|usage| usage.payload).sum();
-    let is_wasteful = payload > (capacity / SMALL_PARTS).max(live * WASTEFUL_TIMES_LIVE);
+    let negligible_bytes = capacity / NEGLIGIBLE_PARTS;
+    let is_wasteful = payload > negligible_bytes.max(live * WASTEFUL_TIMES_LIVE);
 
     // The records of the youngest closed segment are often the next to be overwritten (Rosenblum
     // and Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992).
@@ -70,7 +84,7 @@ pub fn choose(segments: &[SegmentUsage], capacity: u64, is_cluttered: bool) -> C
     let is_worth_closing = |open: &SegmentUsage| {
         let holds_clutter = is_cluttered && open.droppable > 0;
         // At twice the live bytes the segment is half garbage, so it will qualify for compaction.
-        let holds_waste = is_wasteful && open.payload > (capacity / SMALL_PARTS).max(live * 2);
+        let holds_waste = is_wasteful && open.payload > negligible_bytes.max(live * 2);
         holds_clutter || holds_waste
     };
     if open.iter().any(is_worth_closing) { CompactionChoice::Close } else { CompactionChoice::Wait }
@@ -81,8 +95,8 @@ fn is_clean(older: &[SegmentUsage]) -> bool {
     older.iter().all(|usage| usage.hidden == 0)
 }
 
-/// Returns the run with the most garbage, among those that are half garbage and whose live records
-/// fit one segment.
+/// Returns the indexes of the run with the most garbage. Only runs count that are at least half
+/// garbage, and whose other records fit one segment.
 ///
 /// Each such compaction at least halves its input, so repeated compaction terminates.
 fn most_garbage(candidates: &[SegmentUsage], capacity: u64) -> Option<RangeInclusive<usize>> {
@@ -91,28 +105,26 @@ fn most_garbage(candidates: &[SegmentUsage], capacity: u64) -> Option<RangeInclu
     for start in 0..candidates.len() {
         let is_clean_before = is_clean(&candidates[..start]);
         let mut payload = 0_u64;
-        let mut live = 0_u64;
+        let mut copied = 0_u64;
         for (end, usage) in candidates.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
             payload += usage.payload;
-            live += usage.kept;
-            // Without the droppable entries, a replay could bring back the older values that they
-            // hide.
+            // Droppable entries and discards are copied too, if older segments still need them.
+            copied += usage.kept;
             if !is_clean_before {
-                live += usage.droppable;
+                copied += usage.droppable;
             }
-            // A discard may still apply to entries in older segments.
             if start > 0 {
-                live += usage.discards;
+                copied += usage.discards;
             }
-            if live > capacity || payload > RUN_BYTES {
+            if copied > capacity || payload > RUN_BYTES {
                 break;
             }
 
-            let garbage = payload.saturating_sub(live);
+            let garbage = payload.saturating_sub(copied);
             if garbage > 0 && garbage * 2 >= payload {
                 let rank = RunRank {
                     garbage,
-                    live: Reverse(live),
+                    copied: Reverse(copied),
                     segments: end - start + 1,
                     start: Reverse(start),
                 };
@@ -131,7 +143,7 @@ fn most_garbage(candidates: &[SegmentUsage], capacity: u64) -> Option<RangeInclu
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RunRank {
     garbage: u64,
-    live: Reverse<u64>,
+    copied: Reverse<u64>,
     segments: usize,
     start: Reverse<usize>,
 }
@@ -139,18 +151,19 @@ struct RunRank {
 /// Returns the oldest segment with hidden or droppable entries, plus as many successors as fit in
 /// one output segment.
 ///
-/// Compaction leaves that segment with neither, so this terminates too.
+/// All segments before it are clean, so the compaction removes both kinds of entry. Repeated
+/// compaction therefore terminates here too.
 fn oldest_clutter(closed: &[SegmentUsage], capacity: u64) -> Option<RangeInclusive<usize>> {
     let start = closed.iter().position(|usage| usage.hidden + usage.droppable > 0)?;
 
     // The first segment is in the run even if it does not fit by itself.
     let mut end = start;
     let mut payload = 0;
-    let mut live = 0;
+    let mut copied = 0;
     for (index, usage) in closed.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
         payload += usage.payload;
-        live += usage.kept + usage.discards;
-        if live > capacity || payload > RUN_BYTES {
+        copied += usage.kept + usage.discards;
+        if copied > capacity || payload > RUN_BYTES {
             break;
         }
         end = index;
@@ -162,10 +175,11 @@ fn oldest_clutter(closed: &[SegmentUsage], capacity: u64) -> Option<RangeInclusi
 const RUN_SEGMENTS: usize = 64;
 /// The largest run, in bytes of records. Even with headers, offsets then fit in a `u32`.
 const RUN_BYTES: u64 = 2 << 30;
-/// A WAL is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of
-/// a segment. So a small store has a small WAL.
+/// A WAL is wasteful if it holds more than this many times its live bytes. So a small store has a
+/// small WAL.
 const WASTEFUL_TIMES_LIVE: u64 = 4;
-const SMALL_PARTS: u64 = 8;
+/// A WAL of up to one eighth of a segment is never wasteful.
+const NEGLIGIBLE_PARTS: u64 = 8;
 
 #[cfg(test)]
 mod tests {

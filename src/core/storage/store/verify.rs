@@ -3,6 +3,10 @@
 //!
 //! The WAL is replayed naively, independently of [`Store::open`], and compared with the in-memory
 //! state. This blocks the store and needs about as much memory as its table.
+//!
+//! [`NaiveReplay`] computes the expected state from the records, and [`StoreCheck`] compares one
+//! part of the store after the other with it. The [store](super) explains slots, floors, promises
+//! and droppable entries, and [`control`](super::control) the records that are not writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -27,16 +31,17 @@ impl Store {
         let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
 
-        let mut wal = NaiveReplay {
+        let mut replay = NaiveReplay {
             entries: shards.iter().map(|_| KeyMap::default()).collect(),
             ..NaiveReplay::default()
         };
-        self.wal.scan(&mut |at, record| wal.apply(&self.table, at, record.epoch, record.body))?;
+        self.wal
+            .scan(&mut |at, record| replay.apply(&self.table, at, record.epoch, record.body))?;
         // The table has the staged records already, but the files do not.
         let mut has_staged = false;
         self.wal.scan_staged(&mut |at, record| {
             has_staged = true;
-            wal.apply(&self.table, at, record.epoch, record.body);
+            replay.apply(&self.table, at, record.epoch, record.body);
         })?;
 
         let mut differences = Vec::new();
@@ -45,7 +50,7 @@ impl Store {
                 differences.push(violation);
             }
         };
-        let check = StoreCheck { store: self, shards: &shards, wal, has_staged };
+        let check = StoreCheck { store: self, shards: &shards, replay, has_staged };
         check.entries(report);
         check.floors(report);
         check.counts(report);
@@ -63,21 +68,29 @@ struct NaiveReplay {
     /// The entries of each shard.
     entries: Vec<KeyMap<Slot>>,
     /// The bytes of replaced and discarded entries, by segment.
-    hidden: BTreeMap<u32, u64>,
+    hidden_bytes: BTreeMap<u32, u64>,
     /// Pairs of an earlier and a later record with the same key and version.
     ties: Vec<(Location, Location)>,
     /// The discards, floors and promises, in WAL order.
     range_records: Vec<(Location, RecordBody)>,
-    /// The changes of floors in WAL order. `None` resets a range.
-    floors: Vec<(TokenRange, Option<Version>)>,
-    promises: Vec<(TokenRange, Option<Version>)>,
-    cleared: Vec<(TokenRange, Option<Version>)>,
+    /// The changes of floors and of promises, in WAL order.
+    floors: Vec<(TokenRange, Change)>,
+    promises: Vec<(TokenRange, Change)>,
+    /// The floors that discards up to a version have set. They are never reset.
+    cleared: Vec<(TokenRange, Change)>,
     epoch: Epoch,
     latest: LatestRecords,
 }
 
+/// What a record does to the floor or the promise of a range.
+#[derive(Clone, Copy)]
+enum Change {
+    Raise(Version),
+    Reset,
+}
+
 impl NaiveReplay {
-    /// `table` is used only to map tokens to shards.
+    /// Replays the record at `at`. `table` is used only to map tokens to shards.
     fn apply(&mut self, table: &Table, at: Location, epoch: Epoch, body: RecordBody) {
         // Remember where the control records are. Of most kinds, only the latest one counts.
         match body {
@@ -95,8 +108,12 @@ impl NaiveReplay {
                 self.write(table.index(key.token()), &key, Slot::new(&entry, at));
             }
             RecordBody::Discard { ranges, upto } => self.discard(table, &ranges, upto),
-            RecordBody::Floor { range, version } => self.floors.push((range, Some(version))),
-            RecordBody::Promise { range, version } => self.promises.push((range, Some(version))),
+            RecordBody::Floor { range, version } => {
+                self.floors.push((range, Change::Raise(version)))
+            }
+            RecordBody::Promise { range, version } => {
+                self.promises.push((range, Change::Raise(version)))
+            }
             RecordBody::Topology { .. } => self.epoch = epoch,
             RecordBody::Clock { time } => self.latest.time = time,
             RecordBody::Recovering { lost } => self.latest.lost = lost,
@@ -107,8 +124,9 @@ impl NaiveReplay {
     }
 
     /// Removes the entries in `ranges` up to the version `upto`. With [`Version::MAX`], the floors
-    /// and promises of those ranges go too.
+    /// and promises of those ranges are reset. Any other `upto` becomes their permanent floor.
     fn discard(&mut self, table: &Table, ranges: &[TokenRange], upto: Version) {
+        // A full discard of a single token spares the Paxos ballots that share that token.
         let is_kept_ballot = |key: &Key| {
             upto == Version::MAX
                 && key.is_ballot()
@@ -119,16 +137,16 @@ impl NaiveReplay {
                 part.contains(key.token()) && slot.version <= upto && !is_kept_ballot(key)
             };
             for (_, slot) in self.entries[shard].extract_if(is_discarded) {
-                add_bytes(&mut self.hidden, slot.at);
+                add_bytes(&mut self.hidden_bytes, slot.at);
             }
         }
 
         for &range in ranges {
             if upto == Version::MAX {
-                self.floors.push((range, None));
-                self.promises.push((range, None));
+                self.floors.push((range, Change::Reset));
+                self.promises.push((range, Change::Reset));
             } else {
-                self.cleared.push((range, Some(upto)));
+                self.cleared.push((range, Change::Raise(upto)));
             }
         }
     }
@@ -137,7 +155,7 @@ impl NaiveReplay {
     fn write(&mut self, shard: usize, key: &Key, new: Slot) {
         let old = self.entries[shard].get_or_insert_with(key, || new);
         if old.version > new.version {
-            add_bytes(&mut self.hidden, new.at);
+            add_bytes(&mut self.hidden_bytes, new.at);
             return;
         }
         let is_first_write = old.at == new.at;
@@ -148,7 +166,7 @@ impl NaiveReplay {
         if old.version == new.version {
             self.ties.push((old.at, new.at));
         }
-        add_bytes(&mut self.hidden, old.at);
+        add_bytes(&mut self.hidden_bytes, old.at);
         *old = new;
     }
 
@@ -168,13 +186,13 @@ impl NaiveReplay {
 }
 
 /// Returns the highest version that `changes` have set at `token` since the last reset.
-fn highest(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
+fn highest(changes: &[(TokenRange, Change)], token: Token) -> Version {
     let mut highest = Version::ZERO;
     for &(range, change) in changes {
         if range.contains(token) {
             highest = match change {
-                Some(version) => highest.max(version),
-                None => Version::ZERO,
+                Change::Raise(version) => highest.max(version),
+                Change::Reset => Version::ZERO,
             };
         }
     }
@@ -185,7 +203,8 @@ fn highest(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
 struct StoreCheck<'a> {
     store: &'a Store,
     shards: &'a [ShardGuard<'a>],
-    wal: NaiveReplay,
+    replay: NaiveReplay,
+    /// True if some records are still in the WAL's buffer, and not in its files.
     has_staged: bool,
 }
 
@@ -196,13 +215,13 @@ impl StoreCheck<'_> {
 
     /// Returns the slot that the WAL gives `key`.
     fn logged(&self, key: &Key) -> Option<&Slot> {
-        self.wal.entries[self.store.table.index(key.token())].get(key)
+        self.replay.entries[self.store.table.index(key.token())].get(key)
     }
 
     /// Compares the slot of each key.
     fn entries(&self, report: &mut dyn FnMut(Violation)) {
         let mut common_keys = 0;
-        for (key, logged) in self.wal.entries.iter().flat_map(KeyMap::iter) {
+        for (key, logged) in self.replay.entries.iter().flat_map(KeyMap::iter) {
             let key_text = key.bytes().escape_ascii();
             let in_memory = self.shards[self.store.table.index(key.token())].get(key);
             if in_memory.is_some() {
@@ -238,10 +257,11 @@ impl StoreCheck<'_> {
 
     /// Compares the floor and the promise wherever they may change.
     fn floors(&self, report: &mut dyn FnMut(Violation)) {
-        for token in self.wal.edges() {
+        for token in self.replay.edges() {
             let shard = &self.shards[self.store.table.index(token)];
-            let floor = self.wal.floor(token);
-            let bound = floor.max(highest(&self.wal.promises, token));
+            let floor = self.replay.floor(token);
+            // Puts are rejected up to the bound, which is the higher of floor and promise.
+            let bound = floor.max(highest(&self.replay.promises, token));
             let comparisons =
                 [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)];
             for (what, in_memory, logged) in comparisons {
@@ -259,20 +279,20 @@ impl StoreCheck<'_> {
 
     /// Recounts the keys, the digest and the bytes of each shard from the WAL.
     fn counts(&self, report: &mut dyn FnMut(Violation)) {
-        for (index, entries) in self.wal.entries.iter().enumerate() {
+        for (index, entries) in self.replay.entries.iter().enumerate() {
             let mut keys = 0;
             let mut expiring = 0;
             let mut tombstones = 0;
             let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
             for (key, slot) in entries.iter() {
-                let floor = self.wal.floor(key.token());
+                let floor = self.replay.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
                 if slot.tombstone {
                     tombstones += 1;
                 }
 
-                // An entry that may be purged counts as neither a key nor a part of the digest.
+                // A droppable entry counts as neither a key nor a part of the digest.
                 if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
                     bytes.droppable += u64::from(slot.at.length);
                     continue;
@@ -286,6 +306,7 @@ impl StoreCheck<'_> {
                     sum,
                     floors: 0,
                 });
+                // Hidden keys hold ballots and transaction records, and are not the clients' keys.
                 if !slot.tombstone && !key.is_hidden() {
                     keys += 1;
                 }
@@ -296,6 +317,7 @@ impl StoreCheck<'_> {
 
             let shard = &self.shards[index];
             let usage: Vec<_> = usage.into_iter().collect();
+            // The recount takes no value as expired, so compare with the digest at time 0.
             let agrees = shard.keys() == keys
                 && shard.expiring == expiring
                 && shard.tombstones == tombstones
@@ -345,23 +367,23 @@ impl StoreCheck<'_> {
             compare("intents and records", shard.unfinished, unfinished);
         }
 
-        let floors = self.wal.range_records.iter().filter(|(_, body)| is_floor(body));
+        let floors = self.replay.range_records.iter().filter(|(_, body)| is_floor(body));
         compare("floors and promises", control.floors, floors.count());
     }
 
     /// Compares the latest control records, and the bytes by which compaction chooses its runs.
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
-        if self.store.epoch() != self.wal.epoch || control.latest != self.wal.latest {
+        if self.store.epoch() != self.replay.epoch || control.latest != self.replay.latest {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             report(Violation::new(Invariant::Wal3, what, "a difference", "those of the log"));
         }
 
         let mut recounted = ControlRecords::default();
-        for (at, body) in &self.wal.range_records {
+        for (at, body) in &self.replay.range_records {
             recounted.add(*at, body);
         }
         let mut usage = recounted.usage();
-        for at in self.wal.latest.locations.values() {
+        for at in self.replay.latest.locations.values() {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
@@ -373,8 +395,8 @@ impl StoreCheck<'_> {
             ));
         }
 
-        // If a compaction got the hidden bytes wrong, it could drop a tombstone before the value
-        // that it deletes.
+        // Compare the bytes of replaced and discarded entries. If a segment wrongly had none,
+        // compaction could purge a later tombstone while the deleted value is still in the WAL.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         for info in self.store.wal.segments() {
             // The count is exact only for a segment whose records are all written.
@@ -383,7 +405,7 @@ impl StoreCheck<'_> {
             }
             let segment = info.segment;
             let in_memory = control.hidden_bytes(&info, &entries);
-            let logged = segment_total(&self.wal.hidden, &info);
+            let logged = segment_total(&self.replay.hidden_bytes, &info);
             if in_memory != logged {
                 report(Violation::new(
                     Invariant::Wal3,
@@ -395,10 +417,10 @@ impl StoreCheck<'_> {
         }
     }
 
-    /// Checks what every replay assumes: of two records with the same key and version, the later
-    /// one wins.
+    /// Checks the records that have the same key and version. A replay keeps the later one without
+    /// comparing the entries, so the later entry must [supersede](Entry::supersedes) the earlier.
     fn ties(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
-        for (old, new) in &self.wal.ties {
+        for (old, new) in &self.replay.ties {
             let old = self.store.wal.peek(*old)?.body;
             let new = self.store.wal.peek(*new)?.body;
             if let RecordBody::Version { entry: old, .. } = old
@@ -418,7 +440,7 @@ impl StoreCheck<'_> {
         Ok(())
     }
 
-    /// Checks the cache's counters, values and weight.
+    /// Checks the cache's counters, values and weight (its size, in the unit of its limit).
     fn cache(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
         let cache = self.store.cache();
         let CacheStats { hits, misses, weight: total, limit, .. } = cache.stats();

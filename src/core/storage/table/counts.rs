@@ -1,5 +1,17 @@
 //! The totals that a shard keeps up to date with every change: keys, tombstones, live bytes, and
-//! the digest.
+//! the digest, a summary that repair compares between replicas.
+//!
+//! A tombstone or an expired value becomes [*droppable*](super) once its range's floor covers it,
+//! and compaction may then purge it. All other entries are *current*. [`Shard::count`] puts each
+//! entry into the first of these classes that fits:
+//!
+//! | entry | counter |
+//! |---|---|
+//! | a tombstone, droppable or not | `tombstones` |
+//! | a droppable value | `expired` |
+//! | a value under a hidden key, which is a transaction's record | `records` |
+//! | a value with a TTL | `expiring` |
+//! | any other value | none |
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -11,7 +23,7 @@ use crate::storage::record::put_version;
 use crate::storage::wal::Location;
 use crate::types::{Key, RangeDigest, Time, TokenRange, Version};
 
-/// The bytes of live records in one segment.
+/// The bytes of live records in one WAL segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
     /// The records that every compaction keeps.
@@ -77,10 +89,11 @@ pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeM
 }
 
 impl Table {
-    /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
+    /// Returns one digest for each group of ranges, covering all entries in that group's ranges at
+    /// `now`. All ranges must be disjoint.
     ///
-    /// A shard that one range fully covers contributes its totals. Shards that are partly covered
-    /// or have TTLs are scanned.
+    /// If one range covers a whole shard, the shard's running totals supply the digest. Shards that
+    /// are partly covered or have TTLs are scanned.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         // Sort the ranges of all groups into one list, each with the index of its group.
         let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
@@ -91,18 +104,20 @@ impl Table {
 
         let mut digests = vec![RangeDigest::default(); groups.len()];
         for index in 0..self.shards.len() {
-            let ranges = self.overlapping(index, &ranges, |(range, _)| *range);
-            let Some(&(first_range, first_group)) = ranges.first() else { continue };
+            let shard_ranges = self.overlapping(index, &ranges, |(range, _)| *range);
+            let Some(&(first_range, first_group)) = shard_ranges.first() else { continue };
 
             let shard = self.lock_shard(index);
             // The ranges are disjoint, so one that covers the whole shard is the only one here.
-            if self.clip(first_range, index) == Some(self.bounds(index)) {
+            let covers_shard = self.clip(first_range, index) == Some(self.bounds(index));
+            if covers_shard {
                 digests[first_group].add(shard.digest(now));
             } else {
-                shard.add_digests(ranges, now, &mut digests);
+                shard.add_digests(shard_ranges, now, &mut digests);
             }
 
-            for (range, group) in ranges {
+            // Add the floors too, so that a replica that missed a raised floor has another digest.
+            for (range, group) in shard_ranges {
                 if let Some(part) = self.clip(*range, index) {
                     digests[*group].floors += shard.floors.area(part);
                 }
@@ -113,7 +128,8 @@ impl Table {
 }
 
 impl Shard {
-    /// Returns the number of keys with a value that is not droppable.
+    /// Returns the number of client keys with a value. An expired value counts until it is
+    /// droppable.
     pub fn keys(&self) -> u64 {
         self.len() as u64 - self.tombstones - self.expired - self.records
     }
@@ -144,12 +160,14 @@ impl Shard {
         }
     }
 
-    /// Returns the digest in O(1), or `None` if any entry has a TTL or a lineage. Such an entry can
-    /// change without a new version, so equal digests would not imply equal entries.
+    /// Returns the digest in O(1), or `None` if any entry has a TTL, a hidden key or a
+    /// [lineage](crate::types::Lineage). An entry with a TTL or a lineage can change without a new
+    /// version, so equal digests would not imply equal entries.
     pub fn plain_digest(&self) -> Option<RangeDigest> {
         if self.updated != 0 || self.slots.any_expires() {
             return None;
         }
+        // Nothing expires, so any time will do.
         Some(self.digest(Time(0)))
     }
 
@@ -167,6 +185,7 @@ impl Shard {
         }
     }
 
+    /// Returns the number of tombstones that are not droppable yet.
     fn current_tombstones(&self) -> u64 {
         let droppable_tombstones = self.droppable - self.expired;
         self.tombstones - droppable_tombstones
@@ -184,8 +203,9 @@ impl Shard {
         {
             self.sum = self.sum.wrapping_add(digest_of(key, new.version));
             self.sum = self.sum.wrapping_sub(digest_of(key, old.version));
-            self.usage.count(new.at, false, u64::wrapping_add);
-            self.usage.count(old.at, false, u64::wrapping_sub);
+            let is_droppable = false;
+            self.usage.count(new.at, is_droppable, u64::wrapping_add);
+            self.usage.count(old.at, is_droppable, u64::wrapping_sub);
             return;
         }
 
@@ -205,6 +225,7 @@ impl Shard {
             self.sum = apply(self.sum, digest_of(key, slot.version));
         }
 
+        // Updates and transactions leave lineages, and hidden keys for their ballots and records.
         let is_hidden = key.is_hidden();
         if is_hidden || slot.has_lineage {
             self.updated = apply(self.updated, 1);
@@ -232,6 +253,7 @@ impl Shard {
 pub fn digest_of(key: &Key, version: Version) -> u64 {
     let mut bytes = [0; 16];
     put_version(&mut bytes.as_mut_slice(), version);
-    // A key and its ballot share their token, and often their version.
+    // A key and the hidden key of its Paxos ballot share their token, and often their version.
+    // Mixing in the kind of key gives them different hashes.
     xxh3_64_with_seed(&bytes, key.token().0 ^ u64::from(key.kind()))
 }

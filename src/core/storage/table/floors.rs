@@ -1,4 +1,8 @@
-//! A step function from tokens to versions, for floors, promises and clears.
+//! A step function from tokens to versions. A shard keeps its
+//! [floors, promises](crate::storage::store#floors-and-promises) and clears in one each.
+//!
+//! For example, raising tokens 10 to 19 to version A, and then 15 to 29 to a higher B, leaves the
+//! steps `[(10, A), (15, B), (30, ZERO)]`.
 
 use std::iter::once;
 
@@ -45,7 +49,8 @@ impl Floors {
         starts.zip(ends).map(|((first, floor), last)| (TokenRange { first, last }, floor))
     }
 
-    /// Returns the version's time, summed over the tokens of `range`.
+    /// Returns the version's time, summed over the tokens of `range`. Repair compares these sums,
+    /// because a replica that has missed a floor has a smaller one.
     pub fn area(&self, range: TokenRange) -> u128 {
         let mut area = 0;
         for (piece, floor) in self.pieces(range) {

@@ -1,7 +1,8 @@
-//! The key-to-slot map of one shard. A key (inline if short) and its packed slot take 64 bytes.
+//! The map of one table shard from each key to its [`Slot`]: the metadata of the key's newest
+//! entry, and the location of that entry in the WAL.
 //!
-//! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a
-//! flag in the slot says when to look there.
+//! A key (inline if short) and its [`PackedSlot`] take 64 bytes. An expiry time does not fit, and
+//! few values have one. So expiry times are in a second map, and a flag says when to look there.
 
 use std::collections::HashMap;
 use std::mem;
@@ -16,11 +17,12 @@ use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 #[derive(Debug, Default)]
 pub struct Slots {
     map: KeyMap<PackedSlot>,
-    /// The positions in `map` in key order, cached between pages. A length mismatch marks the cache
-    /// as stale, so removing a key must clear it.
+    /// The positions in `map` in key order, kept so that a listing need not sort for each page. It
+    /// counts as stale if its length differs from the map's. A removal must clear it, because the
+    /// next insertion would make the lengths equal again.
     order: Vec<u32>,
-    /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash
-    /// rotates them away.
+    /// The expiry times of the slots with the [`EXPIRES`] flag. The tokens of a shard share their
+    /// top bits, so [`ByToken`] rotates them by 32 bits.
     expiries: HashMap<Key, Time, ByToken<32>>,
 }
 
@@ -172,6 +174,7 @@ const TOMBSTONE: u32 = 1 << 31;
 const EXPIRES: u32 = 1 << 30;
 const HAS_LINEAGE: u32 = 1 << 29;
 const HAS_INTENT: u32 = 1 << 28;
+/// The mask of the bits below the flags, which hold the record's length.
 const LENGTH: u32 = HAS_INTENT - 1;
 const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize);
 const _: () = assert!(size_of::<(Key, PackedSlot)>() <= 64);

@@ -1,11 +1,13 @@
-//! Replaces closed segments with one compacted segment. The caller chooses the records to keep.
+//! Replaces closed segments, the *inputs*, with one compacted segment, the *output*. The caller
+//! runs [`Wal::start_compaction`], then [`CompactionWriter::keep`] for each record that it still
+//! needs, then [`Wal::finish_compaction`].
 //!
 //! The output is written to a temporary file, fsynced, and renamed over the first input. The rename
 //! is the commit point. The output's header gives the sequence range it covers, so recovery can
 //! remove inputs that a crash left behind. Its [trailer](record::trailer) detects truncation.
 //!
-//! The caller updates its table before the rename, while both inputs and output are readable. Only
-//! one compaction may run per WAL at a time.
+//! The kept records move, so the caller gets their new locations before the rename, while both
+//! inputs and output are readable. Only one compaction may run per WAL at a time.
 
 use std::io;
 
@@ -36,7 +38,7 @@ pub struct CompactionWriter {
 }
 
 impl Wal {
-    /// Starts compacting the segments with these ordinals, oldest first.
+    /// Starts compacting the segments with these [ordinals](Location::segment), oldest first.
     ///
     /// # Errors
     /// Fails if the temporary file cannot be created. The WAL is unaffected.
@@ -161,7 +163,8 @@ impl CompactionWriter {
 
         let start = self.buffer.len();
         reader.copy(at, &mut self.buffer)?;
-        // Each segment has its own seed, so a record from a later input needs a new checksum.
+        // Each segment seeds its checksums differently, so a record from a later input needs a new
+        // checksum.
         record::seal(&mut self.buffer[start..], self.output.seed);
         self.moved.push((at, self.output.allocate(at.length)));
         if self.buffer.len() >= FLUSH_BYTES { self.flush() } else { Ok(()) }
@@ -178,7 +181,7 @@ impl CompactionWriter {
 }
 
 /// Returns the ordinal of the segment that replaces `ordinal`: the same position in the WAL, in the
-/// next generation.
+/// next generation. The generation is the low [`GENERATION_BITS`] of an ordinal.
 ///
 /// The generation wraps around, but only after so many compactions that no stale location is still
 /// in use.

@@ -1,4 +1,13 @@
 //! Names, lists and removes the files in a node's directory.
+//!
+//! A segment is named after the sequence number of its first record. The *markers* are empty files
+//! that tell recovery something by their name. [`FileName`] lists all files; the usual ones are:
+//!
+//! ```text
+//! node1/00000000000000000001.wal
+//! node1/00000000000000004711.wal
+//! node1/00000000000000004711.newest
+//! ```
 
 use std::io;
 
@@ -28,7 +37,7 @@ pub enum FileName {
 }
 
 named_enum! {
-    /// The kind of data that a node has lost.
+    /// The kind of data that a node has lost, the worst last. The strings are the file names.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub(crate) enum LossMarker {
         /// Unsynced writes, lost after a failed fsync.
@@ -94,22 +103,23 @@ pub fn newest_name(directory: &str, first: u64) -> String {
     format!("{directory}/{first:0DIGITS$}.newest")
 }
 
-/// Marks the durable segment `first` as the newest, in place of the `earlier` ones.
+/// Marks the segment that begins at `first` as the newest. The segment must be durable. `marked`
+/// lists the segments that may have a marker now, and the markers of the others are removed.
 ///
 /// Needs no fsync: a stale marker can only fail to detect a loss, and recovery updates it. The
-/// first segment has no marker, because a WAL without any segment is detected anyway.
+/// segment that begins at 1 has no marker, because a WAL without any segment is detected anyway.
 pub fn mark_newest(
     disk: &dyn Disk,
     directory: &str,
     first: u64,
-    earlier: &[u64],
+    marked: &[u64],
 ) -> Result<(), StorageError> {
     let name = newest_name(directory, first);
     let mark = || -> io::Result<()> {
-        if first > 1 && !earlier.contains(&first) {
+        if first > 1 && !marked.contains(&first) {
             disk.create(&name)?;
         }
-        for &other in earlier {
+        for &other in marked {
             if other != first {
                 if_found(disk.remove(&newest_name(directory, other)))?;
             }
@@ -136,7 +146,8 @@ pub fn unsynced_name(directory: &str) -> String {
 
 /// Leaves a marker that tells recovery about a failed fsync.
 ///
-/// The marker needs no fsync, because it describes the page cache, which a reboot clears anyway.
+/// The marker needs no fsync. Only a reboot can lose it, and after a reboot recovery expects
+/// unsynced records to be lost anyway.
 pub fn mark_unsynced(disk: &dyn Disk, directory: &str) {
     // Best effort: the marker may already exist, or the disk may reject even an empty file.
     let _ = disk.create(&unsynced_name(directory));
@@ -192,7 +203,8 @@ impl Wal {
         let WalFiles { segments, newest, loss, unexpected, .. } = WalFiles::list(disk, directory)?;
         let is_empty =
             segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
-        Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
+        let is_removed = unexpected.contains(&removal_name(directory));
+        Ok(!is_empty && !is_removed)
     }
 
     /// Durably marks the WAL in `directory` as lost. The next open records the loss in the WAL.

@@ -1,8 +1,11 @@
 //! The read path: fetches records by their [`Location`], from a segment file or from the staging
 //! buffer.
+//!
+//! A *staged* record has been appended, but is still in that buffer. The `read` methods write it to
+//! its file first, while the `peek` methods decode it from the buffer.
 
 use super::segments::Segment;
-use super::{Location, StagedBatch, Wal, WalPosition};
+use super::{Location, Roll, StagedBatch, Wal, WalPosition};
 use crate::storage::record::{self, Record, RecordError};
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
@@ -12,7 +15,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`StorageError::SegmentReplaced`] if compaction has moved the record since `at` was looked
-    /// up; E101 if the record is corrupt.
+    /// up; [`StorageError::Damaged`] if the record is corrupt.
     pub fn read(&self, at: Location) -> Result<Record, StorageError> {
         let length = at.length.min(record::MAX_RECORD_BYTES as u32);
         let mut bytes = vec![0; length as usize];
@@ -131,6 +134,7 @@ impl Wal {
                     let (record, length) = decoded.map_err(|error| {
                         StorageError::damaged(&segment.name, segment.bytes, error)
                     })?;
+                    // `segment` is a copy, so this only computes the record's location.
                     visit(segment.allocate(length as u32), record);
                     bytes = &bytes[length..];
                 }
@@ -147,8 +151,9 @@ impl Wal {
         })
     }
 
-    /// Calls `inspect` with each segment that has staged bytes or is open, paired with those bytes.
-    /// The segment's length is the offset at which they begin.
+    /// Calls `inspect` with the staged bytes, split into one *part* per segment: first the open
+    /// segment, even if nothing is staged for it, then any new ones. A part's bytes will be written
+    /// at the offset `segment.bytes`. A stopped WAL has no parts.
     fn with_staged<T>(&self, inspect: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
         // Holding the writer lock ensures that no batch is in flight between the buffer and the
         // file.
@@ -163,10 +168,10 @@ impl Wal {
         let mut parts = Vec::with_capacity(rolls.len() + 1);
         let mut segment = &writer.end.segment;
         let mut start = 0;
-        for (roll_at, next) in rolls {
-            parts.push((segment.clone(), &bytes[start..*roll_at]));
+        for Roll { at, next } in rolls {
+            parts.push((segment.clone(), &bytes[start..*at]));
             segment = next;
-            start = *roll_at;
+            start = *at;
         }
         parts.push((segment.clone(), &bytes[start..]));
         inspect(&parts)
@@ -212,7 +217,7 @@ fn decode_whole(bytes: &[u8], segment: &Segment, at: Location) -> Result<Record,
     }
 }
 
-/// [`Wal::read_each`] batches records that start within this many bytes into one read.
+/// The records of a *chunk*, which is fetched with one read, start within this many bytes.
 const READ_CHUNK_BYTES: u32 = 256 << 10;
-/// The largest gap within a batch. Copying more costs more than another system call.
+/// The largest gap within a chunk. Copying a larger gap costs more than another system call.
 const MAX_GAP_BYTES: u32 = 8 << 10;

@@ -53,7 +53,8 @@ impl SegmentReader {
             return Ok(ScanItem::End);
         }
 
-        // An error in the header is ignored here, because `decode` finds it again and reports it.
+        // Read the header to learn the record's length. An error in the header is ignored here,
+        // because `decode` finds it again and reports it.
         let header = RecordHeader::read(self.bytes(offset, FRAME_BYTES, SCAN_BYTES)?);
         let length = header.and_then(|header| header.checked_length()).unwrap_or(FRAME_BYTES);
         let (record, length) = match record::decode(self.bytes(offset, length, SCAN_BYTES)?, seed) {
@@ -65,10 +66,10 @@ impl SegmentReader {
         Ok(ScanItem::Record(Location { segment: self.segment.ordinal, offset, length }, record))
     }
 
-    /// Skips all but the `last` records, and returns how many it skipped. Reads only lengths;
-    /// verifies no checksums.
-    pub fn skip_all_but(&mut self, last: usize) -> Result<usize, StorageError> {
-        // The offsets of the last records seen, followed by the end of the very last.
+    /// Skips ahead until at most `keep` records are left, and returns how many it skipped. Reads
+    /// only lengths; verifies no checksums.
+    pub fn skip_all_but(&mut self, keep: usize) -> Result<usize, StorageError> {
+        // The offsets of the latest `keep` records, followed by `end`.
         let mut boundaries = VecDeque::from([self.offset]);
         let mut end = self.offset;
         let mut skipped = 0;
@@ -78,7 +79,8 @@ impl SegmentReader {
         {
             end += length as u32;
             boundaries.push_back(end);
-            if boundaries.len() - 1 > last {
+            let records = boundaries.len() - 1;
+            if records > keep {
                 boundaries.pop_front();
                 skipped += 1;
             }
@@ -104,8 +106,8 @@ impl SegmentReader {
         Ok(())
     }
 
-    /// Returns `length` bytes from `offset`, or fewer at the end of the segment. A refill reads
-    /// `read_ahead` or more.
+    /// Returns `length` bytes from `offset`, or fewer at the end of the segment. If they are not
+    /// all buffered, fills the buffer with at least `read_ahead` bytes, as far as there are any.
     fn bytes(
         &mut self,
         offset: u32,

@@ -18,14 +18,18 @@
 //! - An I/O error always fails recovery, even with `--recover prefix`. It is never treated as the
 //!   end of the WAL.
 //!
+//! Empty *marker* files hold what the WAL cannot say itself. `.newest` names the newest segment,
+//! `UNSYNCED` says that an fsync has failed, and a [`LossMarker`] remembers a data loss until the
+//! WAL has a record of it.
+//!
 //! Recovery fsyncs everything it keeps, so the replayed data is durable. Every step is idempotent,
 //! so a crash during recovery is safe.
 //!
 //! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can
 //! Applications Recover from fsync Failures?", 2020), and the process may die before it records the
 //! failure. Recovery therefore always rewrites the *unproven* records in place: those that no later
-//! record's `synced` field covers. If the pages were evicted in the meantime, the tail is torn, and
-//! the `UNSYNCED` marker distinguishes that from a process crash.
+//! record's `synced` field covers. If the pages were evicted in the meantime, those records are
+//! gone. That looks like a harmless torn write, so only the `UNSYNCED` marker reveals the loss.
 
 mod prefix;
 mod scan;
@@ -111,10 +115,9 @@ pub(super) fn recover(
             replay(at, record);
         })?;
 
-    // Find out what was lost. The newest segment may be missing, unless a loss marker shows that an
-    // interrupted `--recover prefix` moved it aside.
-    let is_newest_missing = files.newest.last() > files.segments.last();
-    report.lacks_end = is_newest_missing && files.loss != Some(LossMarker::Promises);
+    // Find out what was lost. `Promises` means fsynced records, and ranks above `Writes`, which
+    // means only unsynced records.
+    report.lacks_end = lacks_end(&files);
     let mut loss = files.loss;
     if let Some(error) = corruption(directory, damage.as_ref(), &report) {
         if !options.recover_prefix {
@@ -186,7 +189,8 @@ pub(super) fn recover(
 
     // Move the loss from its marker into the WAL, which can take records now.
     if let Some(loss) = loss {
-        // The `.newest` marker of a missing segment must not outlive the loss marker.
+        // Make the new `.newest` marker durable first. The old one may name a missing segment,
+        // which only the loss marker excuses.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
         prefix::log_loss(&mut end, loss, epoch, replay)?;
         prefix::remove_markers(disk, directory)?;
@@ -226,6 +230,14 @@ impl PastRuns {
     }
 }
 
+/// Returns `true` if the segment that the `.newest` marker names is missing. It does not count as
+/// missing if an interrupted `--recover prefix` has moved it aside, which leaves a loss marker.
+fn lacks_end(files: &WalFiles) -> bool {
+    let Some(marked) = files.newest.last() else { return false };
+    let is_missing = files.segments.last().is_none_or(|last| last < marked);
+    is_missing && files.loss != Some(LossMarker::Promises)
+}
+
 /// Returns the error for a WAL that is corrupt or lacks its newest segment.
 fn corruption(
     directory: &str,
@@ -261,7 +273,7 @@ struct UnprovenTail {
     bytes: Vec<u8>,
 }
 
-/// Reads the records of a segment at the `unproven` offsets.
+/// Reads a segment from the first of the `unproven` offsets to its last valid record.
 fn read_tail(
     disk: &dyn Disk,
     segment: &Segment,

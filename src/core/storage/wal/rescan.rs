@@ -1,4 +1,7 @@
-//! Rereads a WAL's files by name, as recovery would. Used by the checkers and the recorder.
+//! Rereads a WAL's files by name, as recovery would, in two ways:
+//!
+//! - [`Wal::scan`] verifies that the files hold what the WAL has written, for the checkers.
+//! - [`WalFollower`] returns the records that were appended since its last read, for display.
 
 use std::collections::VecDeque;
 
@@ -14,8 +17,9 @@ impl Wal {
     /// Passes every written record to `visit`, in order. No commit or compaction may run
     /// concurrently.
     ///
-    /// An open handle still reads a file that was removed or replaced. So this lists the directory,
-    /// opens each segment by its name, and compares its header and length with what was written.
+    /// The WAL's own file handles would still read a file that was removed or replaced. So this
+    /// lists the directory, opens each segment by its name, and compares its header and length with
+    /// what was written.
     ///
     /// # Errors
     /// Reports the first file that is missing, foreign, unreadable or modified. Temporary files and
@@ -116,9 +120,10 @@ pub struct NewRecords {
 }
 
 impl WalFollower {
-    /// Counts the records since the last call, and decodes the `last` of them.
-    pub fn read(&mut self, disk: &dyn Disk, identity: &WalIdentity, last: usize) -> NewRecords {
-        self.read_last(disk, segments_on(disk, identity), last)
+    /// Counts the records that are new since the previous call, and decodes the newest `limit` of
+    /// them.
+    pub fn read(&mut self, disk: &dyn Disk, identity: &WalIdentity, limit: usize) -> NewRecords {
+        self.read_last(disk, segments_on(disk, identity), limit)
     }
 
     /// Like [`WalFollower::read`], for an open WAL. Using its segment list saves two thirds of the
@@ -127,37 +132,38 @@ impl WalFollower {
         &mut self,
         disk: &dyn Disk,
         wal: &Wal,
-        last: usize,
+        limit: usize,
     ) -> NewRecords {
         let mut segments = Vec::new();
         for info in wal.segments() {
             let Ok(segment) = wal.segment(info.segment) else { break };
             segments.push(Segment { bytes: info.bytes, ..segment });
         }
-        self.read_last(disk, segments, last)
+        self.read_last(disk, segments, limit)
     }
 
-    fn read_last(&mut self, disk: &dyn Disk, segments: Vec<Segment>, last: usize) -> NewRecords {
+    fn read_last(&mut self, disk: &dyn Disk, segments: Vec<Segment>, limit: usize) -> NewRecords {
         let mut records = VecDeque::new();
-        let (continues, count) = self.follow(disk, segments, last, &mut |record| {
+        let (continues, count) = self.follow(disk, segments, limit, &mut |record| {
             records.push_back(record);
             true
         });
-        // `follow` yields the last records of each segment, which may be too many in all.
-        records.drain(..records.len().saturating_sub(last));
+        // `follow` yields up to `limit` records per segment, which may be too many in all.
+        records.drain(..records.len().saturating_sub(limit));
         NewRecords { continues, count, last: records }
     }
 
-    /// Like [`WalFollower::read`], but passes the `last` new records of each segment to `visit`,
-    /// until that returns `false`. Returns the fields `continues` and `count` of [`NewRecords`].
+    /// Like [`WalFollower::read`], but passes the newest `limit` new records of each segment to
+    /// `visit`. If `visit` returns `false`, the read stops. Returns the fields `continues` and
+    /// `count` of [`NewRecords`].
     pub fn read_each(
         &mut self,
         disk: &dyn Disk,
         identity: &WalIdentity,
-        last: usize,
+        limit: usize,
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
-        self.follow(disk, segments_on(disk, identity), last, visit)
+        self.follow(disk, segments_on(disk, identity), limit, visit)
     }
 
     /// Like [`WalFollower::read_each`], given the WAL's current `segments`.
@@ -165,10 +171,11 @@ impl WalFollower {
         &mut self,
         disk: &dyn Disk,
         segments: Vec<Segment>,
-        last: usize,
+        limit: usize,
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
-        // The old offsets are valid only if appends were the only change. Compaction moves records.
+        // Continue where the previous read ended, unless the files have changed other than by
+        // appends, as in a compaction.
         let old_segments = std::mem::take(&mut self.segments);
         let continues = has_only_grown(&old_segments, &segments);
 
@@ -182,7 +189,7 @@ impl WalFollower {
                 reader.offset = old.bytes;
             }
 
-            count += reader.skip_all_but(last).unwrap_or(0);
+            count += reader.skip_all_but(limit).unwrap_or(0);
             while let Ok(ScanItem::Record(_, record)) = reader.next() {
                 count += 1;
                 if !visit(record) {
@@ -192,7 +199,8 @@ impl WalFollower {
 
             self.invalid_bytes -= u64::from(reader.offset);
             self.segments.push(Segment { bytes: reader.offset, ..reader.segment });
-            // Continuing with the next segment would leave a gap in the records.
+            // Stop if this segment was not read to its end, or was truncated. Going on with the
+            // next segment would leave a gap in the records.
             if reader.offset < reader.segment.bytes || lacks_trailer {
                 break;
             }
@@ -206,8 +214,10 @@ impl WalFollower {
         WalSize { segments: self.segments.len(), bytes, invalid_bytes: self.invalid_bytes }
     }
 
-    /// Returns the sequence number of the last record read that ends within the given `length` of
-    /// its file. Only the last segment is checked, because closed segments are fully fsynced.
+    /// Returns the sequence number of the last record that was read and would survive a power loss.
+    /// `length` returns the fsynced length of a file, or `None` to count the whole file.
+    ///
+    /// Only the last segment is checked, because closed segments are fully fsynced.
     pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
         let Some(last) = self.segments.last() else { return 0 };
         let length = length(&last.name).unwrap_or(u64::MAX);
@@ -224,8 +234,8 @@ impl WalFollower {
     }
 }
 
-/// Returns `true` if appends alone can have turned the `old` segments, at least one, into the `new`
-/// ones.
+/// Returns `true` if there are `old` segments, and appends alone can have turned them into the
+/// `new` ones.
 fn has_only_grown(old: &[Segment], new: &[Segment]) -> bool {
     if old.is_empty() || old.len() > new.len() {
         return false;
@@ -237,12 +247,13 @@ fn has_only_grown(old: &[Segment], new: &[Segment]) -> bool {
 fn segments_on(disk: &dyn Disk, identity: &WalIdentity) -> Vec<Segment> {
     let mut segments: Vec<Segment> = Vec::new();
     for first in WalFiles::list(disk, &identity.directory).unwrap_or_default().segments {
-        // A crash can leave the inputs of a compaction beside its output.
+        // A crash can leave the inputs of a compaction beside its output. Skip those inputs.
         let compacted_upto = segments.last().and_then(|last| last.header.compacted_upto);
         if compacted_upto.is_some_and(|upto| first <= upto) {
             continue;
         }
-        let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
+        let unused_ordinal = 0;
+        let Ok(Ok(segment)) = Segment::load(disk, identity, unused_ordinal, first) else { break };
         segments.push(segment);
     }
     segments

@@ -1,4 +1,7 @@
 //! Segment files, and the map that tracks them and limits how many are open.
+//!
+//! A segment file has a header and then records. A compacted segment also ends with a
+//! [trailer](record::trailer), which reveals truncation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +18,7 @@ use crate::types::sync::Arc;
 /// One file of the WAL.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    /// The segment's number in this process: see [`Location`].
+    /// The number by which a [`Location`] refers to the segment. It is valid only in this process.
     pub ordinal: u32,
     pub name: Arc<str>,
     pub header: SegmentHeader,
@@ -38,8 +41,9 @@ impl Segment {
     /// Reads the header and the length of the segment that begins with the sequence number `first`.
     ///
     /// # Errors
-    /// The inner error is corruption, which `--recover prefix` may set aside. After an outer error
-    /// the file must not be touched.
+    /// `Ok(Err(_))` means that the file is corrupt, so `--recover prefix` may set it aside.
+    /// `Err(_)` means that it must not be touched: it is unreadable, has another format version, or
+    /// belongs to another node or program.
     pub fn load(
         disk: &dyn Disk,
         identity: &WalIdentity,
@@ -150,15 +154,16 @@ fn read_header(disk: &dyn Disk, name: &str) -> io::Result<(u64, Vec<u8>)> {
     Ok((size, file.read(0, size.min(HEADER_BYTES as u64))?))
 }
 
-/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of
-/// the WAL `uid`.
+/// Returns `true` if a file without a header seems to be a corrupt segment of the WAL `uid`, not
+/// another program's file. It begins with the bytes `start`, and is named after the sequence number
+/// `first`.
 ///
 /// The file name proves nothing, because other programs use numbered `.wal` files too.
 fn is_overwritten_segment(start: &[u8], uid: u64, first: u64) -> bool {
     // A zeroed start is typical of a disk or file system fault, not of another program's file.
     let is_zeroed = start.iter().take(HEADER_BYTES).all(|byte| *byte == 0);
-    // One bad sector can destroy a short segment entirely, so a short file is certainly foreign
-    // only if it is text.
+    // One bad sector can overwrite a short segment entirely, leaving no record to find. So a short
+    // file counts as a segment unless it is text.
     let is_bad_sector = start.len() <= SECTOR_BYTES && !is_text(start);
     is_zeroed || is_bad_sector || has_record(start, uid, first)
 }
@@ -249,9 +254,9 @@ impl Wal {
         let all = &lock(&self.segments).all;
         let mut infos = Vec::with_capacity(all.len());
         for (index, segment) in all.values().enumerate() {
-            // Writes do not update the map, so the open segment's length there is stale.
-            let is_open = segment.ordinal == written.segment();
-            let bytes = if is_open { written.offset() } else { segment.bytes };
+            // Writes do not update the map, so the current segment's length there is stale.
+            let is_current = segment.ordinal == written.segment();
+            let bytes = if is_current { written.offset() } else { segment.bytes };
             let closed = index + 1 < all.len();
             infos.push(SegmentInfo { segment: segment.ordinal, bytes, closed });
         }
@@ -291,6 +296,7 @@ impl Wal {
         Ok((segment, file))
     }
 
+    /// Returns the error for a segment that a compaction has replaced.
     fn replaced(&self, segment: u32) -> StorageError {
         StorageError::SegmentReplaced { directory: self.identity.directory.clone(), segment }
     }

@@ -15,8 +15,8 @@ use crate::types::{Duration, NodeId, Time, Version};
 /// system time is capped at 2100.
 #[derive(Debug)]
 pub struct ProcessClock {
-    /// The last version assigned or observed: microseconds since 1970, then [`COUNTER_BITS`] of
-    /// counter.
+    /// The last version assigned or observed, as a *word*: microseconds since 1970 in the high
+    /// bits, and the counter in the low [`COUNTER_BITS`].
     last: AtomicU64,
     monotonic: MonotonicClock,
     /// The highest estimate of when `monotonic` started, in microseconds since 1970.
@@ -56,7 +56,8 @@ impl ProcessClock {
     /// Observes a version from a WAL or a reply, so that later versions are higher.
     pub fn observe(&self, version: Version) {
         let counter = u64::from(version.counter);
-        let word = if counter <= COUNTER_MAX && version.coordinator <= COORDINATOR {
+        let fits_in_word = counter <= COUNTER_MAX && version.coordinator <= COORDINATOR;
+        let word = if fits_in_word {
             version.time.0.min(TIME_MAX) << COUNTER_BITS | counter
         } else {
             // The version is from another clock. Skip its microsecond, in which our versions could
@@ -71,8 +72,8 @@ impl ProcessClock {
 
     /// Returns the time, given that the system clock shows `wall`.
     ///
-    /// *Steady time* is `started` plus the monotonic clock. It follows jumps ahead, but not steps
-    /// back.
+    /// *Steady time* is `started` plus the monotonic clock. `started` only ever grows, so steady
+    /// time follows the wall clock when it jumps ahead, but keeps running when it steps back.
     fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Duration) -> Time {
         let wall = wall.min(LATEST);
         let highest = wall.max(self.last_time());

@@ -25,7 +25,7 @@ fn every_pair_of_ascii_bytes_is_judged_right_at_every_place() {
             let mut bytes = *b"0123456789";
             (bytes[at], bytes[at + 1]) = (first, second);
             assert_eq!(
-                plain_text(&bytes, false).is_some(),
+                plain_text(&bytes, &[]).is_some(),
                 !bytes.iter().any(u8::is_ascii_control),
                 "{bytes:?}"
             );

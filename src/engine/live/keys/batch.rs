@@ -15,13 +15,16 @@ pub(crate) struct BatchReply {
 }
 
 impl LiveClient {
-    /// Sends gets, puts and deletes at once. Returns `None` for a request that had no effect and is
-    /// left to [`LiveClient::request`], which also tries the other nodes.
+    /// Sends gets, puts and deletes at once, and returns one element for each request.
+    ///
+    /// `None` means that the request was not sent, or failed without effect. The caller may repeat
+    /// it with [`LiveClient::request`], which also tries the other nodes.
     pub(crate) fn request_batch(&mut self, requests: &[KeyRequest]) -> Vec<Option<BatchReply>> {
         self.refresh();
         let mut replies: Vec<_> = requests.iter().map(|_| None).collect();
         let mut nodes = Vec::new();
         let mut http_requests = Vec::new();
+        // Stop at the first request that cannot be batched, so that the indexes stay aligned.
         for request in requests {
             let Some((node, request)) = self.first_attempt(request) else { break };
             nodes.push(node);
@@ -30,15 +33,16 @@ impl LiveClient {
 
         let started = self.http.now();
         let attempts = nodes.iter().zip(http_requests).map(|(node, request)| {
-            // Giving up early on a silent node helps only if the request can go to another.
+            // Give up early on a node that did not answer last time, but only for a read, which can
+            // then go to another node.
             let wait =
                 if request.is_repeatable { self.timeout_for(node) } else { self.full_timeout() };
             (node, request, wait)
         });
         let responses = self.http.send_all(attempts.collect());
-        for (at, (node, response)) in nodes.into_iter().zip(responses).enumerate() {
-            let result = self.batch_result(&requests[at], &node, response, started);
-            replies[at] = result.map(|result| BatchReply { name: node.name, result });
+        for (index, (node, response)) in nodes.into_iter().zip(responses).enumerate() {
+            let result = self.batch_result(&requests[index], &node, response, started);
+            replies[index] = result.map(|result| BatchReply { name: node.name, result });
         }
         replies
     }
@@ -79,7 +83,8 @@ impl LiveClient {
         self.observe_response(node, &response);
 
         if !is_write {
-            // A read may have timed out only because the batch had many large values.
+            // A failed read is left for a retry. It may have timed out only because the batch had
+            // many large values.
             let report = self.read_report(key, node, &response, started).ok()?;
             return Some(Ok(OpReport::Read(report)));
         }

@@ -1,4 +1,8 @@
-//! Batches: one pipeline per primary. Writes are followed by one `WAIT`.
+//! Sends a batch of gets or of writes, as one pipeline per primary. If the consistency level needs
+//! replicas too, one `WAIT` after the writes confirms them all.
+//!
+//! Each request's result starts as `None`, which tells the caller to send that request on its own.
+//! So this module need not follow redirections or retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +16,8 @@ use crate::engine::valkey::connection::{Connection, Reply, UNEXPECTED};
 /// The requests for one primary.
 struct Pipeline {
     node: Endpoint,
-    /// The routing fields shared by all responses.
+    /// The part of the answer that routing has filled in, such as the number of nodes `needed`. All
+    /// answers of the pipeline start from it.
     routed: Answer,
     /// The indices of the requests in the batch.
     indices: Vec<usize>,
@@ -23,6 +28,7 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let mut results: BatchResults = requests.iter().map(|_| None).collect();
     // On error, fall back to single requests, which report it or recover.
     let Ok(pipelines) = pipelines(client, requests) else { return results };
+    // If a put that must not overwrite would find a value, send nothing: `load` must stop there.
     if !pipelines.iter().all(|pipeline| are_absent(client, pipeline, requests)) {
         return results;
     }
@@ -38,7 +44,8 @@ pub fn call(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
             }
         });
 
-        // After any failure the slot map may be stale, so leave the rest to single requests.
+        // After any failure, the map from hash slots to nodes may be stale. Drop it, and leave the
+        // remaining pipelines to single requests.
         let all_succeeded =
             pipeline.indices.iter().all(|index| matches!(results[*index], Some(Ok(_))));
         if outcome.is_err() || !all_succeeded {
@@ -93,8 +100,9 @@ fn write(
     let commands = commands.collect::<Result<Vec<_>, _>>()?;
     let needed = pipeline.routed.needed;
     let mut replies = Vec::new();
+    let needs_replicas = needed > 1;
     let mut outcome = connection.pipeline(&commands, true, &mut replies);
-    if outcome.is_ok() && needed > 1 {
+    if outcome.is_ok() && needs_replicas {
         outcome = wait_for_replicas(connection, access, needed);
     }
 
@@ -104,12 +112,12 @@ fn write(
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
             // The reply is missing, or WAIT did not confirm the write.
-            (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(error.clone())),
+            (reply, Err(error)) if reply.is_none() || needs_replicas => Some(Err(error.clone())),
             (Some(reply), _) if !is_expected(&requests[index], reply) => {
                 Some(Err(unconfirmed(&connection.node, UNEXPECTED, true)))
             }
             (reply, _) => {
-                // `SET NX` returns null for an existing key, and `DEL` returns 1.
+                // Success. For a key that existed, `SET NX` returns null and `DEL` returns 1.
                 let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
                 let existed = was_kept || reply == Some(&Reply::Integer(1));
                 let acks = vec![connection.node.name.clone()];
@@ -141,6 +149,7 @@ fn read(
         let mut replies = Vec::new();
         connection.pipeline(&commands, false, &mut replies)?;
 
+        // Each key has four replies. The last, that of `EXEC`, holds the value and the TTL.
         for (index, replies) in group.into_iter().zip(replies.chunks(4)) {
             if let [_, _, _, Reply::Array(executed)] = replies
                 && let [value, Reply::Integer(milliseconds)] = &executed[..]
@@ -190,6 +199,6 @@ fn group_by_size(
     Ok(groups)
 }
 
-/// The size of the values in one pipeline of gets. Buffered replies count towards `maxmemory`, so
-/// large ones would make the server evict its owner's keys.
+/// The maximum size of the values in one pipeline of gets. Buffered replies count towards the
+/// server's `maxmemory`, so large ones would make it evict keys.
 const MAX_READ_BYTES: u64 = 64 << 10;

@@ -1,4 +1,8 @@
-//! The ring itself: an arc and a bead for each token, and a dot for each key.
+//! Draws the hash ring as SVG, around the origin.
+//!
+//! Each token has an *arc*, the range that ends at the token, in the hue of its node. If there are
+//! few tokens, each also has a *bead*: a labelled disc outside the ring, joined to it by a stalk.
+//! Each key is a *dot* inside the ring. Angles are in *turns*: 0 is the top, and 1 a full circle.
 
 use std::collections::BTreeMap;
 use std::f64::consts::TAU;
@@ -73,7 +77,7 @@ impl Dial {
         if self.has_beads() {
             let turns: Vec<_> = self.tokens.iter().map(|(token, _)| turn(*token)).collect();
             for ((token, node), place) in self.tokens.iter().zip(bead_places(&turns)) {
-                // Cut the ring at the token, to separate adjacent ranges.
+                // Separate adjacent ranges with a line in the background colour.
                 let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0]
                     .map(|radius| polar(turn(*token), radius));
                 drawing.stroke("sheet", 1.5, &line(&cut));
@@ -86,7 +90,7 @@ impl Dial {
                 );
             }
         } else {
-            drawing.text((203.0, 196.0), "minor right dim", "an arc is a virtual node");
+            drawing.text((LEGEND_X, LEGEND_Y), "minor right dim", "an arc is a virtual node");
         }
         let shares = primary_shares(&self.ring)
             .into_iter()
@@ -94,9 +98,10 @@ impl Dial {
         Arcs { svg: drawing.0, shares: shares.collect() }
     }
 
-    /// Draws one path for each node, so that the page can raise it.
+    /// Draws the arcs. Those of one node form one path, so that the page can highlight the node.
     fn ranges(&self) -> Drawing {
         let mut drawing = Drawing::default();
+        // In a large cluster no node has a hue. With many tokens too, draw a plain grey circle.
         let is_grey = self.members.values().all(|member| member.hue.is_none());
         if (is_grey && self.tokens.len() > MAX_ARCS) || self.tokens.is_empty() {
             drawing.stroke("h0", WIDTH, &arc(0.0, 1.0, RADIUS));
@@ -111,7 +116,8 @@ impl Dial {
                 add(node, self.range(index));
             }
         } else {
-            // Each slice is thinner than a pixel, and gets the hue of its middle.
+            // There are too many arcs, so cut the ring into equal slices, each thinner than a
+            // pixel. A slice goes to the primary of its middle.
             let slice = u64::MAX / MAX_ARCS as u64;
             for first in (0..MAX_ARCS as u64).map(|nth| nth * slice) {
                 let Some(node) = self.primary(Token(first + slice / 2)) else { continue };
@@ -168,12 +174,14 @@ struct PlacedName {
     half_length: f64,
 }
 
-/// Writes key names along the ring in two lanes, skipping those that do not fit.
+/// Writes key names just inside their dots. A name takes the outer of two circles on which it
+/// overlaps no other name, and is skipped if there is none.
 fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     let mut placed: Vec<PlacedName> = Vec::new();
     for key in keys {
         let name = short(key.bytes(), 12);
         let middle = turn(key.token());
+        // Estimate 8 pixels per character and a margin, and convert half of that to turns.
         let half_length = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
         let overlaps = |other: &PlacedName| {
             // Measure the shorter way around the ring.
@@ -196,23 +204,25 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     }
 }
 
-/// Draws the legend that says how many keys a dot represents.
+/// Draws the legend that says how many keys a dot represents: 2 to the power of `zeros`, as in a
+/// [`KeySample`].
 pub(super) fn dot_legend(drawing: &mut Drawing, zeros: u32) {
     let text = if zeros == 0 {
         "a dot is a key".to_owned()
     } else {
         format!("1 dot for {} keys", grouped(1 << zeros))
     };
-    drawing.text((-203.0, 196.0), "minor dim", &text);
+    drawing.text((-LEGEND_X, LEGEND_Y), "minor dim", &text);
 }
 
-/// Returns the path data of a key's dot. Other bits of the token jitter the radius, to spread the
-/// dots.
+/// Returns the path data of a key's dot. The token's high bits decide the angle. One of its lower
+/// bytes decides the radius, to spread the dots.
 pub(super) fn dot(token: Token) -> String {
-    dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * f64::from((token.0 >> 24) as u8) / 255.0)
+    let jitter = f64::from((token.0 >> 24) as u8);
+    dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * jitter / 255.0)
 }
 
-/// Returns a path of zero length, which a round line cap turns into a dot.
+/// Returns a horizontal line of zero length (`h0` in SVG), which a round line cap turns into a dot.
 fn dot_at(token: Token, radius: f64) -> String {
     line(&[polar(turn(token), radius)]) + "h0"
 }
@@ -228,7 +238,7 @@ pub(super) fn dot_size(dots: usize) -> f64 {
 /// Returns the turns of the beads for tokens at ascending `turns`. Crowded beads move apart, and
 /// keep their order.
 pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
-    // Unroll the circle at its widest gap.
+    // Cut the circle at its widest gap, and lay it out as a line that starts with token `first`.
     let count = turns.len();
     let gap_before = |index: usize| {
         let previous = (index + count - 1) % count;
@@ -251,7 +261,7 @@ pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
     places
 }
 
-/// Draws the bead of a token. Takes the positions of both the token and the bead, in turns.
+/// Draws the bead of a token at `place`, and its stalk from the ring at `token`. Both are in turns.
 pub(super) fn bead_on_stalk(
     drawing: &mut Drawing,
     (token, place): (f64, f64),
@@ -272,8 +282,12 @@ pub(super) const WIDTH: f64 = 16.0;
 pub(super) const BEAD_ORBIT: f64 = 186.0;
 /// The minimum distance between bead centres, so that their labels fit.
 pub(super) const BEAD_GAP: f64 = 30.0;
+/// With more tokens than this, there are no beads.
 pub(super) const MAX_BEADS: usize = 24;
 pub(super) const MAX_ARCS: usize = 2_048;
 /// The radii between which the dots lie.
 const INNER_DOTS: f64 = 104.0;
 const OUTER_DOTS: f64 = 135.0;
+/// The distance of the legends in the two bottom corners from the centre.
+const LEGEND_X: f64 = 203.0;
+const LEGEND_Y: f64 = 196.0;

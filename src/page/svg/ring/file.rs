@@ -1,4 +1,11 @@
 //! Standalone SVG files. Each has a white background, so it is legible wherever it is embedded.
+//!
+//! There are two pictures, each with a heading at the top left. Coordinates count from the top left
+//! corner of the picture, or of a card.
+//!
+//! - [`ring`] has the ring on the left, and a column of *cards*, one for each node, on the right.
+//! - [`last_movement`] has a panel for each placement, side by side. From top to bottom, a panel
+//!   has the [dial, the flow and the strip](super::movement).
 
 use kvsim_core::types::Key;
 use kvsim_core::types::prose::list;
@@ -16,8 +23,8 @@ use super::walk::{self, ordinal};
 use crate::command::numbers::counted;
 use crate::page::svg::{Point, short, xml};
 
-/// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on
-/// each replica.
+/// Draws the ring, and a card for each node. With a key, it also shows the clockwise walk to the
+/// key's replicas, and the value on each of them.
 pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let world = cluster.world_view();
     let members = RingMember::all(world.ring_members(), world.ring_members());
@@ -60,7 +67,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     if let Some(walk) = &walk {
         layers += &walk.svg;
     }
-    place(&mut drawing, (250.0, 305.0), 1.0, &layers);
+    place(&mut drawing, RING_CENTRE, 1.0, &layers);
 
     // Stack the cards to the right of the ring.
     let nodes = cluster.inspect().nodes();
@@ -69,6 +76,7 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let mut hidden = 0;
     for RingMember { member, hue } in &members {
         let Some(node) = nodes.iter().find(|node| node.id == *member.name) else { continue };
+        // The node's place among the key's replicas, from 0.
         let rank = replicas.iter().position(|(name, _)| *name == node.id);
         if members.len() > MAX_CARDS && rank.is_none() {
             hidden += 1;
@@ -78,20 +86,23 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
         let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
         // A replica has the hue that the walk gave it.
         let hue = match rank {
-            Some(rank) => Some(replicas[rank].1),
+            Some(rank) => {
+                let (_, replica_hue) = replicas[rank];
+                Some(replica_hue)
+            }
             None => *hue,
         };
         let mut card = card(node, hue, rank, value.as_deref(), most_copies);
         if walk.as_ref().is_some_and(|walk| walk.skipped.contains(&node.id)) {
             card.text((165.0, 18.0), "minor dim", "skipped: same zone");
         }
-        place(&mut drawing, (500.0, y), 1.0, &card.0);
-        y += 62.0;
+        place(&mut drawing, (CARDS_LEFT, y), 1.0, &card.0);
+        y += CARD_HEIGHT + CARD_GAP;
     }
     if hidden > 0 {
         let noun = if replicas.is_empty() { "node" } else { "other node" };
         drawing.text(
-            (500.0, y + 14.0),
+            (CARDS_LEFT, y + 14.0),
             "dim",
             &format!("{} without a card", counted(hidden, noun)),
         );
@@ -99,7 +110,8 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     document((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
 }
 
-/// Draws a node's card with its copy count. A full bar represents `most_copies` copies.
+/// Draws a node's card. The first row has its name, its `rank` among the key's replicas, and its
+/// `value`. The second row has a bar for its copies, full at `most_copies`, and its zone.
 fn card(
     node: &NodeReport,
     hue: Option<u8>,
@@ -109,13 +121,14 @@ fn card(
 ) -> Drawing {
     let mut card = Drawing::default();
     let border = if rank.is_some() { "outline ink" } else { "outline rule" };
-    card.rectangle((0.0, 0.0), (310.0, 54.0), 8.0, border);
+    card.rectangle((0.0, 0.0), (310.0, CARD_HEIGHT), 8.0, border);
     card.bead((20.0, 18.0), &node.id, hue, false);
     card.text((38.0, 18.0), "bold ink", &short(node.id.as_bytes(), 13));
     if let Some(rank) = rank {
         card.text((165.0, 18.0), "minor bold ink", &ordinal(rank));
     }
     if let Some(value) = value {
+        // The value is in a pill at the right edge, which grows with the text.
         let text = short(value, 10);
         let width = 20.0 + 8.5 * text.chars().count() as f64;
         card.rectangle((302.0 - width, 7.0), (width, 22.0), 11.0, "fill ink");
@@ -139,24 +152,28 @@ fn card(
     card
 }
 
-/// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if it had
-/// only a few keys.
+/// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if there
+/// is none, or if the cluster had only a few keys.
 pub fn last_movement(recording: &Recording) -> Option<String> {
     let panels = panels(find_last_movement(recording)?);
 
     let mut drawing = Drawing::default();
-    let strip_top = 490.0 + panels[0].flow_size.1;
+    let (_, flow_height) = panels[0].flow_size;
+    let strip_top = 490.0 + flow_height;
     let height = strip_top + if panels[0].strip.is_empty() { 30.0 } else { 150.0 };
     for (nth, panel) in panels.iter().enumerate() {
         let left = PANEL_WIDTH * nth as f64;
         heading(&mut drawing, left, &panel.title, &panel.subtitle);
         place(&mut drawing, (left + PANEL_WIDTH / 2.0, 270.0), 0.9, &panel.dial);
-        let flow_left = left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0;
+        let (flow_width, _) = panel.flow_size;
+        let flow_left = left + (PANEL_WIDTH - flow_width) / 2.0 + 15.0;
         place(&mut drawing, (flow_left, 470.0), 1.0, &panel.flow);
 
         drawing.text((left + PANEL_WIDTH / 2.0, strip_top), "centred ink", panel.reason);
-        let strip_left = left + (PANEL_WIDTH - panel.strip_size.0) / 2.0;
+        let (strip_width, _) = panel.strip_size;
+        let strip_left = left + (PANEL_WIDTH - strip_width) / 2.0;
         place(&mut drawing, (strip_left, strip_top + 18.0), 1.0, &panel.strip);
+        // A vertical line separates the panels.
         if nth > 0 {
             drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
         }
@@ -178,8 +195,8 @@ fn find_last_movement(recording: &Recording) -> Option<&Movement> {
 }
 
 fn heading(drawing: &mut Drawing, left: f64, title: &str, subtitle: &str) {
-    fitted_text(drawing, (left + 24.0, 34.0), "major bold ink", title, 37.0);
-    fitted_text(drawing, (left + 24.0, 60.0), "dim", subtitle, 62.0);
+    fitted_text(drawing, (left + 24.0, 34.0), "major bold ink", title, TITLE_CHARS);
+    fitted_text(drawing, (left + 24.0, 60.0), "dim", subtitle, SUBTITLE_CHARS);
 }
 
 /// Writes a line, and shrinks it if it exceeds `max_chars`, because SVG does not wrap text.
@@ -213,4 +230,11 @@ fn document((width, height): Point, title: &str, Drawing(elements): &Drawing) ->
 
 /// With more nodes, only the replicas of the key get a card.
 const MAX_CARDS: usize = 12;
+const RING_CENTRE: Point = (250.0, 305.0);
+const CARDS_LEFT: f64 = 500.0;
+const CARD_HEIGHT: f64 = 54.0;
+const CARD_GAP: f64 = 8.0;
 const PANEL_WIDTH: f64 = 540.0;
+/// The characters that fit into a heading at full size.
+const TITLE_CHARS: f64 = 37.0;
+const SUBTITLE_CHARS: f64 = 62.0;

@@ -1,4 +1,18 @@
-//! The nodes of a ring change as cards, with a ribbon for the keys that move from one to another.
+//! Draws how many keys a ring change moves between the nodes. Each node is a *card*, and a *ribbon*
+//! is an arrow whose width shows the number of keys that move from one card to another:
+//!
+//! ```text
+//! +----------------------+
+//! | node1           keys |----.
+//! | [bar]      500 → 380 |     \
+//! +----------------------+      | 120
+//! | node2           keys |     /
+//! | [bar]        0 → 120 |<---'
+//! +----------------------+
+//! ```
+//!
+//! A key counts only for its primary, the first of its replicas. Lengths are in SVG units, and
+//! strings such as `"outline dim"` are CSS classes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,9 +23,10 @@ use super::drawing::{Drawing, hue_class};
 use crate::command::numbers::{counted, grouped};
 use crate::page::svg::short;
 
-/// A node, or a group of nodes.
+/// A node or, in a large cluster, a group of nodes.
 pub struct Card {
     pub name: String,
+    /// The number of its colour; `None` is grey.
     pub hue: Option<u8>,
     /// False for a group.
     pub is_node: bool,
@@ -19,18 +34,19 @@ pub struct Card {
     pub is_changed: bool,
 }
 
-/// The keys of each card, under one placement.
+/// The keys that stay and move under one way to place keys: the ring, or `hash mod N`.
 pub struct Flow<'a> {
     cards: &'a [Card],
     /// The number of keys that keep their primary, by card.
     stayed: Vec<u64>,
-    /// The number of keys that move, by source and target card. These are equal for a move within a
-    /// group.
+    /// The number of keys that move, by the indices of the source and the target card. Both are the
+    /// same card for a move within a group.
     ribbons: BTreeMap<(usize, usize), u64>,
 }
 
 impl<'a> Flow<'a> {
-    /// `pairs` has the number of keys for each old and new primary.
+    /// Sums up `pairs`, the number of keys for each (old primary, new primary), by card. `card_of`
+    /// has the index of each node's card.
     pub fn new(
         cards: &'a [Card],
         card_of: &BTreeMap<NodeId, usize>,
@@ -56,6 +72,7 @@ impl<'a> Flow<'a> {
         self.moved() + self.stayed.iter().sum::<u64>()
     }
 
+    /// Returns the width and the height of the drawing. The width has room for the ribbons' counts.
     pub fn size(&self) -> (f64, f64) {
         (CARD_WIDTH + TIP + MAX_BULGE + 50.0, PITCH * self.cards.len() as f64 + LEGEND)
     }
@@ -75,8 +92,8 @@ impl<'a> Flow<'a> {
         (outgoing, incoming)
     }
 
-    /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica,
-    /// primaries are just keys.
+    /// Draws the cards and the ribbons, at a scale that fits `all` flows, so that their drawings
+    /// can be compared. The counts are labelled "keys" with one replica, and otherwise "primaries".
     pub fn draw(&self, all: &[Flow], has_one_replica: bool) -> Drawing {
         // The busiest card sets the scale of the ribbons, and the fullest that of the bars.
         let mut max_traffic: u64 = 1;
@@ -90,15 +107,17 @@ impl<'a> Flow<'a> {
         }
 
         let mut drawing = Drawing::default();
-        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / max_traffic as f64);
+        let ribbon_scale = (CARD_HEIGHT - 8.0) / max_traffic as f64;
+        self.draw_ribbons(&mut drawing, ribbon_scale);
 
-        // The bars use the width left by the longest count label.
+        // The bars use the width left by the longest label, which has two counts: `500 → 380`.
         let bar_width = (CARD_WIDTH - 52.0 - 20.0 * grouped(max_keys).len() as f64).max(40.0);
         let unit = if has_one_replica { "keys" } else { "primaries" };
         for card in 0..self.cards.len() {
             self.draw_card(&mut drawing, card, bar_width / max_keys as f64, unit);
         }
 
+        // Draw the legend for the three parts of a bar.
         let y = PITCH * self.cards.len() as f64 + LEGEND / 2.0;
         for (x, class, word) in [
             (10.0, "outline dim", "leave"),
@@ -108,7 +127,8 @@ impl<'a> Flow<'a> {
             drawing.rectangle((x, y - 5.0), (16.0, 10.0), 0.0, class);
             drawing.text((x + 21.0, y), "minor dim", word);
         }
-        // `addnode` prints larger numbers for the same node pairs, because it counts copies.
+        // Say what the ribbons count, because `addnode` counts the copies on all replicas, and so
+        // prints larger numbers for the same pairs of nodes.
         if !has_one_replica {
             drawing.text((CARD_WIDTH, y), "minor bold ink", "arrows count primaries");
         }
@@ -163,7 +183,8 @@ impl<'a> Flow<'a> {
                     ends.push(RibbonEnd { pair, other: from, is_tip: true, keys });
                 }
             }
-            // Ribbons to the cards above come first, nearest on top. Opposite ribbons are nested.
+            // From top to bottom: the ribbons of the cards above, nearest first, then those of the
+            // cards below, farthest first. A start precedes a tip, so A → B and B → A do not cross.
             ends.sort_by_key(|end| (end.other > card, Reverse(end.other), end.is_tip));
 
             // Centre the stack on the card.
@@ -198,8 +219,9 @@ impl<'a> Flow<'a> {
             let bulge = (MAX_BULGE * (height / max_height).min(1.0)).max(height.min(24.0) / 2.0);
             let edge = CARD_WIDTH;
             let x = edge + TIP;
-            // The flag of an SVG arc that turns clockwise.
+            // SVG's sweep flag is 1 for a clockwise arc, which a downward ribbon is.
             let sweep = u8::from(end > start);
+            // The path goes right from the card by the length of a tip, then along the arc.
             let data = format!(
                 "M{edge} {start:.1}H{x}A{bulge:.1} {:.1} 0 0 {sweep} {x} {end:.1}",
                 height / 2.0
@@ -249,7 +271,8 @@ struct RibbonEnd {
 /// Returns the dots that the page animates along a ribbon with the path `data`. They are invisible
 /// otherwise.
 fn travelling_dots(data: &str, ribbon_width: f64) -> String {
-    // Each dot is a dash of zero length.
+    // Each dot is a dash of zero length. The path's length counts as 1, and the dots are spread
+    // over 0.6 of it. The last gap, 9, is longer than the path, so the pattern shows only once.
     let dots = (ribbon_width / 1.5).ceil() as usize;
     let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
     let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);

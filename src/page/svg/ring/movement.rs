@@ -1,7 +1,12 @@
 //! Draws a join or a removal: the keys that get a new primary on the ring, compared with
 //! `hash mod N`.
 //!
-//! All dots, bars and ribbons count primaries. Copies would hide the difference: when a fourth node
+//! Each of the two placements gets a [`Panel`] with three drawings:
+//! - The *dial* is the ring, with a dot for each key of a sample.
+//! - The *strip* illustrates why that many keys move.
+//! - The *flow* has a *card* for each node, and *ribbons* for the keys that move between them.
+//!
+//! All drawings count primaries, not copies. Copies would hide the difference: when a fourth node
 //! joins three that hold all keys, it gets three quarters of the keys under any placement.
 
 use std::collections::BTreeMap;
@@ -87,7 +92,7 @@ struct Change<'a> {
     is_join: bool,
     /// The rings before and after.
     dials: [Dial; 2],
-    /// The members of the larger ring, in the order of their numbers.
+    /// The members of the larger of those rings, sorted by id.
     members: Vec<&'a RingMember>,
     /// The members that join or leave.
     changed: Vec<&'a RingMember>,
@@ -101,6 +106,7 @@ impl Change<'_> {
         let mut members: Vec<&RingMember> = larger.iter().collect();
         members.sort_by_key(|node| node.member.id);
         let changed = members.iter().copied().filter(|node| !smaller.contains(node)).collect();
+        // One replica per key is enough, because only primaries are drawn.
         let dials = [before, after].map(|members| Dial::new(members, 1));
         Change { movement, is_join, dials, members, changed }
     }
@@ -114,15 +120,16 @@ impl Change<'_> {
         self.changed.iter().any(|other| other.member.id == node)
     }
 
-    /// In a large cluster, the nodes that join or leave share one hue, and all others another.
+    /// Returns the number of a node's colour. In a large cluster, the nodes that join or leave
+    /// share one hue, and all others another.
     fn hue(&self, node: NodeId) -> Option<u8> {
         let member = self.members.iter().find(|other| other.member.id == node)?;
-        let shared_hue = if self.has_changed(node) { 5 } else { 1 };
+        let shared_hue = if self.has_changed(node) { CHANGED_HUE } else { UNCHANGED_HUE };
         Some(member.hue.unwrap_or(shared_hue))
     }
 
-    /// Returns the cards and each node's card index. A large cluster has two: unchanged and changed
-    /// nodes.
+    /// Returns the cards, and for each node the index of its card. A large cluster has only two
+    /// cards: one for the unchanged nodes, and one for the changed ones.
     fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
         let groups: Vec<Vec<&RingMember>> = if self.is_large() {
             let others =
@@ -204,7 +211,8 @@ impl Change<'_> {
         }
     }
 
-    /// Draws a grey ring. The ranges with a new primary stand out, above a stripe of the old one.
+    /// Draws a grey ring. Each range that moves is a wide arc in the hue of its new primary, with a
+    /// thin arc in the hue of its old primary on the inside.
     fn ranges(&self) -> Drawing {
         let [old, new] = &self.dials;
         let larger = if self.is_join { new } else { old };
@@ -213,11 +221,15 @@ impl Change<'_> {
 
         // The ranges that move end at the tokens of the changed nodes. If there are very many, draw
         // only a sample.
-        let indices: Vec<usize> =
-            (0..larger.tokens.len()).filter(|at| self.has_changed(larger.tokens[*at].1)).collect();
+        let mut indices = Vec::new();
+        for (index, (_, node)) in larger.tokens.iter().enumerate() {
+            if self.has_changed(*node) {
+                indices.push(index);
+            }
+        }
         let step = indices.len().div_ceil(MAX_ARCS).max(1);
 
-        // The paths by hue.
+        // Join all arcs of one hue into one SVG path.
         let mut old_paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
         let mut new_paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
         for &index in indices.iter().step_by(step) {
@@ -237,7 +249,7 @@ impl Change<'_> {
             drawing.stroke(&format!("rises {}", hue_class(hue)), WIDTH - 2.0, &data);
         }
 
-        // Mark those tokens with beads, which are hollow for a node that leaves.
+        // Mark the tokens of the changed nodes with beads, which are hollow if the node leaves.
         if indices.len() <= MAX_BEADS {
             let tokens: Vec<_> = indices.iter().map(|index| larger.tokens[*index]).collect();
             let turns: Vec<_> = tokens.iter().map(|(token, _)| turn(*token)).collect();
@@ -249,11 +261,12 @@ impl Change<'_> {
         drawing
     }
 
-    /// Draws the keys under one `placement`: grey if they stay, and else in the hue of their new
-    /// primary.
+    /// Draws the keys under one `placement` (see [`ON_RING`]): grey if they stay, and else in the
+    /// hue of their new primary.
     fn dots(&self, drawing: &mut Drawing, placement: usize) {
         let Movement { dots, zeros, .. } = self.movement;
         let mut staying = String::new();
+        // One SVG path for each pair of old and new hue.
         let mut moving: BTreeMap<[Option<u8>; 2], String> = BTreeMap::new();
         for (token, primaries) in dots {
             let (old, new) = primaries[placement];
@@ -267,7 +280,7 @@ impl Change<'_> {
 
         drawing.stroke("round keys h0", dot_size(dots.len()) - 0.6, &staying);
         for ([old, new], data) in moving {
-            // The page uses the group's (old) hue until the animation ends.
+            // The enclosing group has the old hue, which the page shows until its animation ends.
             drawing.add(&format!(r#"<g class="{}">"#, hue_class(old)));
             drawing.stroke(
                 &format!("round keys moves {}", hue_class(new)),
@@ -293,3 +306,6 @@ fn moved_of_all(flow: &Flow) -> String {
 
 /// The index of the ring among the placements in [`Movement::dots`]. The other is `hash mod N`.
 const ON_RING: usize = 0;
+/// The two hues of a large cluster.
+const CHANGED_HUE: u8 = 5;
+const UNCHANGED_HUE: u8 = 1;

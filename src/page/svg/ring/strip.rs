@@ -1,5 +1,15 @@
 //! Illustrates why a placement moves few keys or many: a strip of hashes, with their owners before
 //! and after a change.
+//!
+//! ```text
+//! before: 3 nodes
+//! |  1  | 2 |  2  |  3  |    the old primary of each column
+//!         v
+//! |  1  | 4 |  2  |  3  |    the new primary
+//! after: 4 nodes
+//! ```
+//!
+//! Every array of two holds the state before the change, then the state after it.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +44,8 @@ impl Column {
     fn draw(&self, drawing: &mut Drawing, dials: &[Dial; 2], left: f64, width: f64) {
         let middle = left + width / 2.0;
         // Leave a gap between adjacent cells.
-        let size = (width - f64::min(1.0, width / 2.0), 22.0);
-        for ((dial, node), top) in dials.iter().zip(self.nodes).zip([38.0, 74.0]) {
+        let size = (width - f64::min(1.0, width / 2.0), ROW_HEIGHT);
+        for ((dial, node), top) in dials.iter().zip(self.nodes).zip(ROW_TOPS) {
             let hue = hue_class(dial.hue(node));
             let fill = if self.moves() { "fill" } else { "fill faint" };
             drawing.rectangle((left, top), size, 0.0, &format!("{fill} {hue}"));
@@ -45,7 +55,7 @@ impl Column {
             if width > 3.0 + 8.0 * text.len() as f64 {
                 let ink = if self.moves() { format!("on-{hue}") } else { "ink".to_owned() };
                 drawing.text(
-                    (middle - 0.5, top + 11.0),
+                    (middle - 0.5, top + ROW_HEIGHT / 2.0),
                     &format!("minor bold centred {ink}"),
                     text,
                 );
@@ -53,6 +63,7 @@ impl Column {
         }
 
         if self.moves() {
+            // The arrow is a triangle in the gap between the rows.
             let half = f64::min(4.5, width * 0.4);
             drawing.polygon("ink", &[(middle - half, 63.0), (middle + half, 63.0), (middle, 71.0)]);
         }
@@ -62,6 +73,7 @@ impl Column {
 impl Strip {
     /// Takes four ranges of the ring, around one that gets a new primary.
     pub fn on_ring(dials: &[Dial; 2]) -> Option<Strip> {
+        // Cut the ring at the tokens of the ring that has more of them.
         let larger = dials.iter().max_by_key(|dial| dial.tokens.len())?;
         let count = larger.tokens.len();
         let mut ranges = Vec::new();
@@ -89,7 +101,7 @@ impl Strip {
 
     /// Takes one full period of hashes from 0, so that the share shown as moving is exact.
     pub fn by_modulo(members: [&[RingMember]; 2]) -> Option<Strip> {
-        // The order of `MemberSet::by_modulo`.
+        // Sort the members by name, as `MemberSet::by_modulo` does.
         let [old, new] = members.map(|members| {
             let mut members: Vec<_> = members.iter().map(|node| &node.member).collect();
             members.sort_by_key(|member| &member.name);
@@ -139,6 +151,9 @@ fn legibility(columns: &[Column]) -> f64 {
     narrowest + 0.1 * nodes.len() as f64 - moving as f64
 }
 
+/// The width and height of a strip.
 pub const STRIP_SIZE: (f64, f64) = (240.0, 116.0);
+const ROW_TOPS: [f64; 2] = [38.0, 74.0];
+const ROW_HEIGHT: f64 = 22.0;
 /// The number of ranges in a strip of the ring.
 const RANGES: usize = 4;

@@ -1,7 +1,10 @@
 //! Draws the clockwise walk from a key to its replicas, which ends after enough distinct nodes.
 //!
-//! The walk is drawn along the ring, with a bead for each token that it passes. On a ring with many
-//! tokens it is too short to see there, so it is magnified in a lens in the centre.
+//! The walk is drawn along the ring (the [`Dial`]), with a *bead*, a small labelled circle, for
+//! each token that it passes. On a ring with many tokens the walk is too short to see there, so it
+//! is magnified in a *lens* in the centre.
+//!
+//! Positions and distances on the ring are in *turns*: fractions of the circle.
 
 use std::f64::consts::TAU;
 
@@ -43,7 +46,7 @@ struct Walker<'a> {
     dial: &'a Dial,
     key: &'a Key,
     replicas: &'a [NodeId],
-    /// The stops that get a bead.
+    /// The stops that get a bead, in clockwise order.
     stops: Vec<Stop>,
     /// The length of the walk, in turns.
     length: f64,
@@ -83,16 +86,16 @@ pub fn draw(dial: &Dial, key: &Key) -> Walk {
     Walk { svg: walker.drawing.0, hash: format!("{:016x}", key.token().0), replicas, skipped }
 }
 
-/// Returns the tokens from `start` until all replicas are found.
+/// Returns the tokens clockwise from `start`, up to that of the last replica.
 fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
     let first = dial.tokens.partition_point(|(token, _)| *token < start);
     let mut stops = Vec::new();
     let mut found = 0;
     for index in (first..dial.tokens.len()).chain(0..first) {
-        let Some(next) = replicas.get(found) else { break };
+        let Some(next_replica) = replicas.get(found) else { break };
         let (token, node) = dial.tokens[index];
         let mut rank = None;
-        if node == *next {
+        if node == *next_replica {
             rank = Some(found);
             found += 1;
         }
@@ -140,7 +143,8 @@ impl Walker<'_> {
         let dial = self.dial;
         let start = turn(self.key.token());
         let stops = std::mem::take(&mut self.stops);
-        // If every token has a bead, draw the walk's beads on top of them.
+        // Crowded beads move apart, so a bead's place may differ from its token's. If the ring has
+        // a bead for every token, the walk's beads must cover those exactly.
         let places = if dial.has_beads() {
             let turns: Vec<f64> = dial.tokens.iter().map(|(token, _)| turn(*token)).collect();
             let ring_places = bead_places(&turns);
@@ -160,7 +164,7 @@ impl Walker<'_> {
                 hue,
                 stop.rank.is_none(),
             );
-            // A label is wider than it is high.
+            // A label is wider than it is high, so it moves further out at the ring's sides.
             let (x, y) = polar(place, BEAD_ORBIT + 20.0);
             self.draw_rank((x * 1.035, y), stop.rank);
         }
@@ -176,45 +180,48 @@ impl Walker<'_> {
         self.drawing.stroke("ink", 2.0, &arc(start, (end - head_length).max(start), ARROW_RADIUS));
         self.drawing.polygon("ink", &head);
         self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
-        self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash());
+        self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash_caption());
     }
 
-    fn hash(&self) -> String {
+    /// Returns the first four hexadecimal digits of the key's token, as in `hash 3fa9…`.
+    fn hash_caption(&self) -> String {
         format!("hash {:04x}…", self.key.token().0 >> 48)
     }
 
-    /// Draws the walk as a straight band, in a lens in the centre.
+    /// Draws the walk in the lens, straightened from left to right. From top to bottom, the lens
+    /// has the ranks, the beads, the band of ranges, the arrow and the key.
     fn magnify(&mut self) {
         let start = turn(self.key.token());
+        // The lens's units per turn. A walk may have length zero.
         let scale = (LENS_END - LENS_START) / self.length.max(1e-12);
 
         // Frame the walk on the ring, and connect the frame to the lens.
         let cone = [
-            polar(start - 0.05, LENS),
+            polar(start - 0.05, LENS_RADIUS),
             polar(start, RADIUS),
             polar(start + self.length, RADIUS),
-            polar(start + 0.05, LENS),
+            polar(start + 0.05, LENS_RADIUS),
         ];
         self.drawing.polygon("dim faint", &cone);
         let (from, to) = (start - 0.003, start + self.length + 0.003);
         let [inner, outer] = [RADIUS - WIDTH / 2.0 - 2.0, RADIUS + WIDTH / 2.0 + 2.0];
         let frame = [polar(from, inner), polar(from, outer), polar(to, outer), polar(to, inner)];
         self.drawing.stroke("ink", 2.0, &(line(&frame) + "z"));
-        self.drawing.circle((0.0, 0.0), LENS, "outline ink");
+        self.drawing.circle((0.0, 0.0), LENS_RADIUS, "outline ink");
         self.band(scale);
 
         // Tokens may be close together, so spread the beads out and tie each to its token.
         let stops = std::mem::take(&mut self.stops);
-        let tokens: Vec<f64> =
+        let token_xs: Vec<f64> =
             stops.iter().map(|stop| LENS_START + stop.distance * scale).collect();
-        let gap = BEAD_GAP.min(2.0 * LENS_BEADS / (stops.len() - 1) as f64);
-        let beads = spread(&tokens, gap, -LENS_BEADS, LENS_BEADS);
-        for ((stop, token), x) in stops.iter().zip(&tokens).zip(beads) {
+        let gap = BEAD_GAP.min(2.0 * MAX_BEAD_OFFSET / (stops.len() - 1) as f64);
+        let bead_xs = spread(&token_xs, gap, -MAX_BEAD_OFFSET, MAX_BEAD_OFFSET);
+        for ((stop, &token_x), x) in stops.iter().zip(&token_xs).zip(bead_xs) {
             let hue = self.hue(stop.node);
             self.drawing.stroke(
                 &hue_class(hue),
                 1.5,
-                &line(&[(*token, 6.0), (*token, 2.0), (x, -22.0 + BEAD_RADIUS)]),
+                &line(&[(token_x, 6.0), (token_x, 2.0), (x, -22.0 + BEAD_RADIUS)]),
             );
             self.drawing.bead((x, -22.0), self.dial.name(stop.node), hue, stop.rank.is_none());
             self.draw_rank((x, -43.0), stop.rank);
@@ -226,7 +233,7 @@ impl Walker<'_> {
             .polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
         self.drawing.diamond((LENS_START, 32.0));
         self.drawing.text((LENS_START - 4.0, 52.0), "bold ink", &short(self.key.bytes(), 14));
-        self.drawing.text((LENS_START + 8.0, 69.0), "minor dim", &self.hash());
+        self.drawing.text((LENS_START + 8.0, 69.0), "minor dim", &self.hash_caption());
         let magnification = (scale / (TAU * RADIUS)).round() as u64;
         self.drawing.text(
             (0.0, -68.0),
@@ -235,16 +242,17 @@ impl Walker<'_> {
         );
     }
 
-    /// Draws the ranges that the lens shows. `scale` is in units per turn.
+    /// Draws the ranges that the lens shows, as a horizontal band from its left edge to its right
+    /// edge. `scale` is in units per turn.
     fn band(&mut self, scale: f64) {
         let tokens = &self.dial.tokens;
-        let edge = LENS - 3.0;
+        let edge = LENS_RADIUS - 3.0;
         // The band begins at the left edge of the lens, some hashes before the key.
         let hashes_before = ((LENS_START + edge) / scale * u64::MAX as f64) as u64;
         let left = Token(self.key.token().0.wrapping_sub(hashes_before));
         let first = tokens.partition_point(|(token, _)| *token < left);
         let mut from = -edge;
-        // The ring may have only one token, whose range then comes twice.
+        // Go on past the ring's last token. If it is the only one, its range comes twice.
         for (token, node) in tokens[first..].iter().chain(tokens).take(4 * MAX_MAGNIFIED_TOKENS) {
             let x = -edge + turn(Token(token.0.wrapping_sub(left.0))) * scale;
             // A token that is not to the right of the last one has wrapped around the ring.
@@ -262,13 +270,13 @@ impl Walker<'_> {
 }
 
 const ARROW_RADIUS: f64 = 142.0;
-/// The radius of the lens, and the places of the key and of the last replica in it.
-const LENS: f64 = 97.0;
+const LENS_RADIUS: f64 = 97.0;
+/// The x-coordinates of the key and of the last replica in the lens.
 const LENS_START: f64 = -62.0;
 const LENS_END: f64 = 62.0;
-/// The maximum offset of a bead from the lens's centre.
-const LENS_BEADS: f64 = 70.0;
-/// A longer walk has beads only for the replicas.
+/// How far a bead may be to the left or right of the lens's centre.
+const MAX_BEAD_OFFSET: f64 = 70.0;
+/// A walk with more stops, on the ring or in the lens, has beads only for the replicas.
 const MAX_WALK_BEADS: usize = 12;
 const MAX_MAGNIFIED_BEADS: usize = 6;
 /// Only very unequal weights make a walk longer than this. It would be a blur in the lens.

@@ -1,8 +1,9 @@
-//! Handles RPCs. Joins and admin commands go to
-//! [`Node::administer`](kvsim_core::node::Node::administer).
+//! Handles [RPCs](RpcRequest): questions about the members, which are answered at once, and the
+//! requests to join, remove nodes, repair or clear the data. Each of the latter is a *change*,
+//! which only the leader can run, and only one at a time.
 //!
-//! The node makes the decisions. This module queues RPCs, redirects them to the leader, and
-//! responds when a change ends.
+//! [`Node::administer`](kvsim_core::node::Node::administer) decides whether a change begins. This
+//! module queues RPCs, redirects them to the leader, and responds when a change ends.
 //!
 //! ```text
 //! RPC --> administer --change begins--> running --change ends--> response
@@ -11,8 +12,10 @@
 //!         queued
 //! ```
 //!
-//! A forced removal may first have to unblock the cluster, by appointing voters or by giving up on
-//! dead nodes. It is then queued too, and retried until the removal itself begins.
+//! A forced removal (`removenode --force`) may first have to *unblock* the cluster. If the voters
+//! have lost their majority, it appoints new voters. If an earlier change waits for the dead nodes,
+//! it makes that change *give up* on them. The RPC is then queued too, and retried until the
+//! removal itself begins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +53,8 @@ pub struct PendingChanges {
     /// The RPCs with a running change. One change may start before the previous one's end event is
     /// handled.
     running: BTreeMap<ChangeId, RunningRpc>,
-    /// The RPCs that wait for an election, or for the leader to finish a task of its own.
+    /// The RPCs that wait for an election, or for the leader to finish a [task](LeaderTask) of its
+    /// own.
     pub queued: Vec<QueuedRpc>,
     /// The last restore that this node has begun as the leader, and the node that it is for.
     restore: Option<(ChangeId, NodeId)>,
@@ -65,7 +69,7 @@ pub struct QueuedRpc {
     reply: RpcResponder,
     /// The monotonic time until which it may wait.
     deadline: Time,
-    /// True if the node has validated the command and deferred it.
+    /// True once the RPC has been queued. The node has then seen its command before.
     has_waited: bool,
 }
 
@@ -95,6 +99,7 @@ struct RunningRpc {
 }
 
 impl NodeLoop {
+    /// Handles a new RPC. Its response goes to `reply`, now or later.
     pub fn on_rpc(&mut self, request: RpcRequest, client: ClientConnection, reply: RpcResponder) {
         let deadline = self.now().monotonic + QUEUE_TIMEOUT;
         self.try_rpc(QueuedRpc { request, client, reply, deadline, has_waited: false });
@@ -126,8 +131,9 @@ impl NodeLoop {
             RpcRequest::Join { address, .. } if !is_node_address(address) => {
                 Err(Error::NoNodeAddress)
             }
-            // A repeated join must wait for the first to end. The process may have lost its state,
-            // including promises made under its old ID.
+            // A repeated join does not get the id of the first join, and must wait for that one to
+            // end. The joining process may have lost its state in between, including the promises
+            // that it made under the first id.
             RpcRequest::Join { name, .. } => {
                 let name = name.clone();
                 let command = AdminCommand::AddNode { name, weight: 1.0, zone: None, via: None };
@@ -141,15 +147,16 @@ impl NodeLoop {
     /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or
     /// answered.
     fn administer(&mut self, mut command: AdminCommand, rpc: QueuedRpc) {
-        // While a forced removal was queued, another change may have removed all of its nodes.
+        // While a forced removal was queued, another change may have removed some of its nodes.
+        // Drop those from `command`. If none are left, report success for the original request.
         if rpc.has_waited && command.drop_removed(self.node.agent().election().committed()) {
             let RpcRequest::Change(original) = &rpc.request else { return };
             let response = self.report(original, &TransferStats::default());
             return rpc.respond(Ok(RpcReply::Done(response)));
         }
 
-        // An RPC that cannot wait for an election fails here, before a forced removal can appoint
-        // voters.
+        // Without a leader, a forced removal may appoint voters, and must then wait for their
+        // election. So an RPC that may not wait fails here, before it has changed anything.
         let now = self.now();
         let may_wait = self.may_wait(&rpc, now.monotonic);
         if !may_wait && !self.has_leader_with_majority() {
@@ -186,6 +193,7 @@ impl NodeLoop {
                     None => rpc.fail(self.no_leader_error()),
                 }
             }
+            // The forced removal has just unblocked the cluster, but may not wait for a retry.
             Err(rejection) if has_unblocked => {
                 rpc.respond(Err(self.rejected(rejection).after_giving_up()));
             }
@@ -196,8 +204,8 @@ impl NodeLoop {
     /// Returns true if the RPC may be queued.
     ///
     /// Elections and the leader's own tasks end soon, so it is worth waiting for them, but not for
-    /// another RPC's change. Only a forced removal waits for that too, because it may end any
-    /// change.
+    /// another RPC's change. Only a forced removal waits for that too, because it can end a change
+    /// that is stuck on dead nodes.
     fn may_wait(&self, rpc: &QueuedRpc, now: Time) -> bool {
         if !self.changes.running.is_empty() && !rpc.is_forced_removal() {
             return false;
@@ -218,7 +226,8 @@ impl NodeLoop {
         }
 
         // The majority is lost. List the members that are down, the voters first.
-        let members = self.topology().record().survivors(&BTreeSet::new());
+        let none_removed = BTreeSet::new();
+        let members = self.topology().record().survivors(&none_removed);
         let mut down: Vec<NodeId> =
             members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)).collect();
         down.sort_by_key(|node| !missing.contains(node));
@@ -290,7 +299,8 @@ impl NodeLoop {
         }
     }
 
-    /// Warns that a restore had too few intact replicas, which only the leader knows.
+    /// Warns if a restore, which refills a node that has lost data, had too few intact replicas to
+    /// copy from. Only the leader knows that.
     fn log_possible_loss(&mut self, event: &AgentEvent) {
         match event {
             &AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) } => {
@@ -323,8 +333,8 @@ impl NodeLoop {
         rpc: &RunningRpc,
     ) -> Option<Result<RpcResponse, Error>> {
         match (event, &rpc.change) {
-            // A joining node starts only after this answer, so the answer cannot wait for the end
-            // of the change.
+            // Answer a join as soon as a committed topology includes the joiner. The joiner starts
+            // only after this answer, so the answer cannot wait for the end of the change.
             (AgentEvent::Committed(topology), Change::Add(member))
                 if topology.name(member.id).is_some() =>
             {
@@ -333,6 +343,7 @@ impl NodeLoop {
             (AgentEvent::ChangeEnded { change, ended }, _) if *change == id => {
                 Some(self.final_answer(ended, rpc))
             }
+            // A change is abandoned if this node stops leading before its end.
             (AgentEvent::ChangeAbandoned { change, .. }, Change::Clear(_)) if *change == id => {
                 Some(Err(Error::ClearUnconfirmed { label: self.name(self.me()) }))
             }
@@ -371,6 +382,7 @@ impl NodeLoop {
         outcome::aborted(change, &silent, &topology.record().members, &|node| self.name(node))
     }
 
+    /// Returns what the node `id` needs to start: the cluster's settings and the peers' addresses.
     fn join_response(&self, id: NodeId) -> RpcResponse {
         let topology = self.topology();
         let response = JoinResponse {
@@ -384,7 +396,7 @@ impl NodeLoop {
         RpcResponse::Joined(Some(response))
     }
 
-    /// Lists the data that each donor sent to each receiver.
+    /// Lists the keys and bytes that were transferred between each pair of nodes.
     fn pairs(&self, stats: &TransferStats) -> Vec<PairReport> {
         let mut reports = Vec::new();
         for ((from, to), pair) in stats.pairs.iter().filter(|(_, pair)| pair.keys > 0) {

@@ -1,5 +1,9 @@
 //! Runs client requests as [`Node`](kvsim_core::node::Node) operations, and responds when they
 //! finish.
+//!
+//! [`NodeLoop::on_request`] starts an operation. The node later outputs its result, either as an
+//! *answer* ([`NodeLoop::on_answer`]) or as a transaction's *conclusion*
+//! ([`NodeLoop::on_conclusion`]).
 
 use std::collections::BTreeMap;
 
@@ -57,9 +61,13 @@ impl NodeLoop {
     pub fn on_request(&mut self, queued: QueuedRequest) {
         let QueuedRequest { request, timeout, client, reply } = queued;
 
-        // Read the clock before checking the connection. Wherever the process pauses, a put's
-        // version then predates the client's next request, and the deadline is at most one timeout
-        // after the client gave up.
+        // This process may pause at any point. Meanwhile the client may give up on its put, close
+        // the connection, and write the key again through another node. The old put must not
+        // overwrite the new one, so read the clock first and check the connection second:
+        //
+        // - If the client has given up before the check, the put is refused.
+        // - Otherwise `now` is from before the client gave up. So the put's version is older than
+        //   the new write, and its deadline is at most one timeout after the client gave up.
         let now = self.now();
         if request.action.is_write()
             && let Err(error) = client.check_open()
@@ -107,12 +115,14 @@ impl NodeLoop {
         Ok(())
     }
 
+    /// Responds to the client of an operation on a single key.
     pub fn on_answer(&mut self, answer: ClientAnswer) {
         let operation = answer.operation;
         let result = self.operation_report(answer);
         self.finish(operation, result);
     }
 
+    /// Responds to the client of a transaction, or of a request that stayed blocked by one.
     pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
         let result = match conclusion {
             Ok(values) => Ok(OpReport::Committed(TransactionReport {
@@ -176,4 +186,5 @@ impl NodeLoop {
     }
 }
 
+/// The maximum number of operations that the node coordinates for clients at once.
 const MAX_IN_FLIGHT: usize = 4_096;

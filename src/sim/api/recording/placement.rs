@@ -1,5 +1,6 @@
 //! The data for drawing the ring: its members, a sample of its keys, and the keys that a change
-//! moved.
+//! moved. The page draws each sampled key as a *dot*, and each node in a *hue*, one of eight
+//! colours. A key's *primary* is its first replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -22,13 +23,13 @@ use crate::api::movement::{MoveTracker, PrimaryMoves};
 )]
 pub struct RingMember {
     pub member: Member,
-    /// From 1 to 8. With more nodes than that, none has a colour of its own.
+    /// From 1 to 8; `None` for every member if there are more than eight.
     pub hue: Option<u8>,
 }
 
 impl RingMember {
-    /// Gives each of `members` a hue that is unique among `all_members`. The first eight nodes
-    /// never change theirs.
+    /// Gives each of `members` a hue that is unique among `all_members`. A node prefers the hue
+    /// that follows from its id, so the nodes with ids 1 to 8 always get the same one.
     pub fn all(members: &[Member], all_members: &[Member]) -> Vec<RingMember> {
         let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
         if all_members.len() <= usize::from(HUES) {
@@ -60,10 +61,11 @@ impl Serialize for RingMember {
     }
 }
 
-/// The keys that are drawn: all of them up to 2,000, and else those whose token ends in `zeros`
-/// zero bits.
+/// The keys that are drawn: those whose token ends in at least `zeros` zero bits. `zeros` starts at
+/// 0, which selects every key, and rises whenever the sample exceeds 2,000 keys.
 ///
-/// This keeps the sample stable as other keys come and go, and independent of ring position.
+/// Choosing by the token's low bits keeps the sample stable as other keys come and go, and spreads
+/// it evenly over the ring.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct KeySample {
     pub keys: BTreeSet<Key>,
@@ -117,6 +119,7 @@ impl KeySample {
 pub struct SampleChange {
     /// True if the old keys are all gone.
     pub is_reset: bool,
+    /// The new [`KeySample::zeros`].
     pub zeros: u32,
     /// The keys that were added (true) or removed (false).
     pub keys: BTreeMap<Key, bool>,
@@ -128,25 +131,25 @@ pub struct Movement {
     pub before: Vec<RingMember>,
     pub after: Vec<RingMember>,
     pub replicas: u8,
-    /// The counts of all keys.
+    /// The number of keys for each pair of old and new primary. It covers all keys, not a sample.
     pub primaries: PrimaryMoves,
     /// False if the comparison with `hash mod N`
     /// [would be meaningless](RingChangeReport::new_primaries).
     pub is_comparable: bool,
-    /// The number of copies that were sent, and of all copies.
+    /// The number of copies that reached a new replica, and the number of all copies.
     pub copies: (u64, u64),
     /// The number of keys whose newest version was lost with nodes that were removed by force.
     pub lost_keys: u64,
-    /// The keys of the sample, with their old and new primary: first on the ring, then with
-    /// `hash mod N` placement.
+    /// The token of each sampled key, with two (old primary, new primary) pairs: `[0]` for the
+    /// ring, and `[1]` for `hash mod N` placement.
     pub dots: Vec<(Token, [(NodeId, NodeId); 2])>,
-    /// The [`KeySample::zeros`] of these.
+    /// The [`KeySample::zeros`] of the sample in `dots`.
     pub zeros: u32,
 }
 
 impl Movement {
-    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few
-    /// keys.
+    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` if
+    /// there are at most [`MAX_NAMED_KEYS`] keys.
     pub(crate) fn new(
         tracker: &MoveTracker,
         report: &RingChangeReport,
@@ -166,6 +169,7 @@ impl Movement {
             }
         }
 
+        // Choose the hues among the larger ring's members, so that both rings use the same ones.
         let [before, after] = tracker.rings();
         let all_members = if before.len() > after.len() { before } else { after };
         Some(Movement {
@@ -182,7 +186,7 @@ impl Movement {
     }
 }
 
-/// Returns a content hash, which the page uses as the cache key of a drawing.
+/// Returns a 48-bit hash of the `Debug` output, which the page uses as the cache key of a drawing.
 pub(crate) fn content_id(content: &impl Debug) -> String {
     format!("{:012x}", xxh3_64(format!("{content:?}").as_bytes()) >> 16)
 }

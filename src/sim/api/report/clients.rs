@@ -37,13 +37,14 @@ pub struct ClientsOptions {
     /// The maximum delay before the first retry. It doubles with each retry, up to a minute, with
     /// full jitter.
     pub backoff: Duration,
-    /// The retries that each success earns, from 0 to 1; `None` for no limit.
+    /// The retries that each success earns, from 0 to 1: with 0.25, four successes pay for one
+    /// retry. `None` for no budget.
     pub retry_budget: Option<f64>,
     /// The reporting interval, if any.
     pub every: Option<Duration>,
-    /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key
-    /// that is written only once, as in Jepsen's set workload, and one in 16 is an increment of a
-    /// counter.
+    /// True if some writes are *probes*. The loss of an ordinary write goes unnoticed once its key
+    /// is overwritten, but the loss of a probe stays visible. One write in 8 goes to a key that is
+    /// written only once, as in Jepsen's set workload, and one in 16 increments a counter.
     pub has_probes: bool,
 }
 
@@ -160,7 +161,7 @@ pub struct ClientsReport {
     /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and
     /// otherwise [`ClientsReport::took`].
     pub total: LoadInterval,
-    /// The number of successes after that interval.
+    /// The number of successes in `total` that came after the end of its interval.
     pub late_successes: u64,
     /// The most frequent error, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -206,7 +207,7 @@ pub struct FrequentError {
     /// The first error of this kind. The others have the same code, but their messages may differ.
     #[serde(flatten)]
     pub error: Diagnostic,
-    /// The facts of that error, from which the program chooses its hint.
+    /// The same error as a value, from which the program chooses its hint.
     #[serde(skip)]
     pub cause: Error,
     /// The number of requests that ended with this kind of error.

@@ -48,7 +48,8 @@ pub fn value<S: Serializer>(
     NamedBytes("value", value.as_ref().map(AsRef::as_ref)).serialize(serializer)
 }
 
-/// Writes the value that an intent would store, as an object.
+/// Writes the value that a transaction's intent would store as `{"value": ..}`, with null for a
+/// delete (`Some(None)`). The caller skips the field if there is no intent.
 pub(crate) fn intent<S: Serializer>(
     intent: &Option<Option<impl AsRef<[u8]>>>,
     serializer: S,
@@ -78,6 +79,7 @@ pub(crate) fn texts<S: Serializer>(
     serializer.collect_seq(items.iter().map(ToString::to_string))
 }
 
+/// Writes `{"latency": TEXT}`.
 pub(crate) fn latency<S: Serializer>(
     latency: &impl Display,
     serializer: S,
@@ -85,6 +87,7 @@ pub(crate) fn latency<S: Serializer>(
     serializer.collect_map([("latency", latency.to_string())])
 }
 
+/// Writes a percentage as a number from 0 to 1.
 pub(crate) fn probability<S: Serializer>(percent: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(percent / 100.0)
 }
@@ -93,6 +96,7 @@ pub(crate) fn sync<S: Serializer>(policy: &SyncPolicy, serializer: S) -> Result<
     serializer.serialize_str(policy.name())
 }
 
+/// Writes an object with the number of hints that were created, ended in each way, and are pending.
 pub(crate) fn hints<S: Serializer>(hints: &HintCounts, serializer: S) -> Result<S::Ok, S::Error> {
     let mut counts = vec![("created".to_owned(), hints.created)];
     for outcome in HintOutcome::ALL {
@@ -106,6 +110,7 @@ pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::O
     serializer.serialize_str(stage_name(*stage))
 }
 
+/// Writes a duration as a number of microseconds.
 pub(crate) fn micros<S: Serializer>(
     duration: &std::time::Duration,
     serializer: S,

@@ -1,4 +1,7 @@
 //! Requests that `goto` has left in flight.
+//!
+//! `goto` replays the session up to a chosen time, which may be in the middle of a command. The
+//! command then stops, but its requests continue whenever virtual time passes.
 
 use kvsim_core::types::{Duration, Key};
 use serde::Serialize;
@@ -51,11 +54,11 @@ pub struct InFlightReport {
     pub is_orphan: bool,
     /// The last phase that a transaction has begun.
     pub phase: Option<&'static str>,
-    /// The keys that a transaction writes.
+    /// For each key that a transaction writes, the replicas that have its intent so far.
     pub intents: Vec<IntentReport>,
 }
 
-/// The replicas that hold the intent for one key.
+/// The replicas that hold a transaction's *intent*, its pending write, for one key.
 #[derive(Clone, Debug, Serialize)]
 pub struct IntentReport {
     /// The key.

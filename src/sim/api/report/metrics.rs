@@ -9,7 +9,7 @@ use super::{RepairCounts, fields};
 /// The metrics of a cluster since it was opened.
 #[derive(Clone, Debug, Serialize)]
 pub struct MetricsReport {
-    /// `put`, `get`, `del`.
+    /// The totals for `put`, `get` and `del`, and for `commit` if there was a transaction.
     pub operations: Vec<OperationMetrics>,
     /// The same operations by coordinator.
     pub nodes: Vec<NodeMetrics>,
@@ -17,7 +17,7 @@ pub struct MetricsReport {
     pub in_flight: u64,
     /// The messages between nodes, by fate.
     pub messages: MessageCounts,
-    /// Replies dropped because a node must not accept those meant for its earlier process (ID-1).
+    /// Replies that a restarted node dropped, because they were meant for its old process (ID-1).
     #[serde(skip)]
     pub late_answers: u64,
     /// Replicas that read repair updated, before or after the answer.
@@ -78,7 +78,8 @@ pub struct AnomalyCounts {
     pub lost_to_disks: u64,
     /// The lost writes whose last copy was on a node that was removed by force.
     pub lost_to_removal: u64,
-    /// The lost writes below a quorum that an update has missed when it stored the old value again.
+    /// The lost writes that were on too few replicas for an update, such as a conditional write,
+    /// to see them. The update then stored the old value again, with a newer version.
     pub lost_to_updates: u64,
     /// Reads that missed a write which was acknowledged before they began.
     pub stale_reads: u64,
@@ -87,7 +88,7 @@ pub struct AnomalyCounts {
     pub max_staleness: Option<std::time::Duration>,
 }
 
-/// An acknowledged write that another hides.
+/// An acknowledged write that reads do not return, because another has a later timestamp.
 #[derive(Clone, Debug, Serialize)]
 pub struct OverruledWrite {
     /// The key.
@@ -97,8 +98,7 @@ pub struct OverruledWrite {
     pub loser: WriteSummary,
     /// The write that hides it.
     pub winner: WriteSummary,
-    /// The time from the winner's acknowledgement to the start of the loser; zero if they
-    /// overlapped.
+    /// How long before the loser began the winner was acknowledged; zero if they overlapped.
     #[serde(rename = "before_us", serialize_with = "fields::micros")]
     pub before: std::time::Duration,
     /// How far the winner's timestamp is ahead.
@@ -146,7 +146,7 @@ pub struct OperationMetrics {
     pub failed: u64,
     /// Operations with an unknown effect, such as timed-out writes (E202).
     pub indeterminate: u64,
-    /// The mean.
+    /// The mean latency.
     #[serde(rename = "mean_us")]
     pub mean: Duration,
     /// The median. All quantiles are accurate to 0.1 %.

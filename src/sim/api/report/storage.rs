@@ -21,13 +21,14 @@ pub struct LogReport {
     /// The number of records, including buffered ones. After compaction it is less than the last
     /// sequence number.
     pub records: u64,
-    /// The number of obsolete records.
+    /// The number of records that later ones have made obsolete.
     pub obsolete: u64,
     /// Their size in bytes.
     pub obsolete_bytes: u64,
     /// The last records, oldest first, each with `true` if it is obsolete.
     pub tail: Vec<(LogRecord, bool)>,
-    /// The number of internal records, such as votes and ring changes, if the tail has only writes.
+    /// The number of internal records, such as votes and ring changes, that were omitted because
+    /// only writes were asked for. It is 0 for `log --all`.
     pub hidden: u64,
     /// The records lost in the node's last crash.
     pub loss: Option<LogLoss>,
@@ -58,10 +59,12 @@ pub struct LogLoss {
 #[serde(untagged)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub enum LogRecord {
-    /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the
-    /// version.
+    /// A version of a key: `Write(sequence, kind, value, key, version)`.
+    ///
+    /// The kind is `put`, `delete`, `prepare` (a Paxos ballot) or `intent` (a transaction's pending
+    /// write). The value is empty if there is none.
     Write(u64, &'static str, String, String, String),
-    /// The sequence number, the kind and the content of any other record.
+    /// Any other record: `Control(sequence, kind, content)`.
     Control(u64, &'static str, String),
 }
 
@@ -130,8 +133,8 @@ named_enum! {
         Miss = "miss",
         /// The value was read from the WAL, because the cache is disabled.
         Disabled = "disabled",
-        /// The value was read from the WAL, because an update wrote it and the cache holds no
-        /// update metadata.
+        /// The value was read from the WAL, because an update (an atomic read-modify-write) wrote
+        /// it. Reads need the metadata of such a value, which the cache does not hold.
         Uncacheable = "uncacheable",
         /// The replica has no value.
         NoValue = "no value",

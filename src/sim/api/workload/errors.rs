@@ -16,6 +16,7 @@ pub(super) struct ErrorTally(Vec<(ErrorKind, FrequentError)>);
 struct ErrorKind {
     variant: Discriminant<Error>,
     code: ErrorCode,
+    /// The reason why the first missing replica did not respond, if the error lists replicas.
     absence: Option<Discriminant<Absence>>,
 }
 

@@ -1,4 +1,5 @@
-//! Chooses the key of each request, by its number.
+//! Chooses the key of each request of `clients`. Keys are numbers here: first come the keys that
+//! the clients read and write, from 0, and then any read-only keys.
 
 use kvsim_core::types::rng::Rng;
 use xxhash_rust::xxh3::xxh3_64;
@@ -8,11 +9,13 @@ use crate::api::report::{ClientsOptions, Ycsb};
 /// The keys of one run.
 #[derive(Debug)]
 pub(super) struct KeyChooser {
+    /// The YCSB workload to imitate, if any.
     ycsb: Option<Ycsb>,
+    /// The exponent of the Zipf distribution. With 0, all keys are equally popular.
     zipf: f64,
-    /// The number of keys. It grows when an insert is acknowledged.
+    /// The number of writable keys. It grows when an insert is acknowledged.
     count: u64,
-    /// The number of further keys that are never written. They follow the others.
+    /// The number of read-only keys.
     pub read_only: u64,
     /// The key of the next insert.
     next_new: u64,
@@ -30,7 +33,7 @@ impl KeyChooser {
         }
     }
 
-    /// Draws any key.
+    /// Draws a writable or a read-only key.
     pub fn existing(&self, rng: &mut Rng) -> u64 {
         self.draw(self.count + self.read_only, rng)
     }
@@ -47,8 +50,8 @@ impl KeyChooser {
             None => zipf_rank(count, self.zipf, rng) - 1,
             // Workload D prefers the latest keys.
             Some(Ycsb::D) => count - zipf_rank(count, self.zipf, rng),
-            // YCSB hashes a fixed number of ranks to the keys, so its hottest key gets at least 3.8
-            // % of the requests, however many keys there are.
+            // YCSB draws from a fixed number of ranks, and hashes the rank to a key. So however
+            // many keys there are, the hottest gets at least the share of rank 1, which is 3.8 %.
             Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % count,
         }
     }
@@ -60,6 +63,7 @@ impl KeyChooser {
         key
     }
 
+    /// Records an acknowledged write. If it was an insert, its key can be drawn from now on.
     pub fn on_written(&mut self, key: u64) {
         self.count = self.count.max(key + 1);
     }

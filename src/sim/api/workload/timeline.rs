@@ -1,5 +1,5 @@
-//! A run's timeline: its load per interval, and its active faults. Times are relative to the start
-//! of the run.
+//! The timeline of a workload's run: its load per interval, and its active faults. Times are
+//! relative to the start of the run. The *driver* is the code that sends the requests.
 
 use kvsim_core::types::{Duration, Time};
 
@@ -7,19 +7,26 @@ use crate::api::OperationKind;
 use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
 use crate::api::stats::{OpStats, OpStatus};
 
-/// The intervals of a run. Whatever happens after the last one counts only in the total.
+/// The intervals of a run.
+///
+/// The `on_` methods count into the current interval, until the driver calls `end_interval` at the
+/// time `interval_end`. Whatever happens after the last interval counts only in the total.
 #[derive(Debug)]
 pub(super) struct Timeline {
+    /// The end of the last interval.
     duration: Duration,
+    /// The length of an interval.
     every: Duration,
     ended: Vec<LoadInterval>,
     current: LoadInterval,
-    /// The successes of the current interval, and those of the ended ones.
+    /// The latencies of the successes in the current interval.
     successes: OpStats,
+    /// The same for all ended intervals together.
     earlier_successes: OpStats,
 }
 
 impl Timeline {
+    /// Without `every`, the whole `duration` is one interval.
     pub fn new(duration: Duration, every: Option<Duration>) -> Timeline {
         Timeline {
             duration,
@@ -31,8 +38,8 @@ impl Timeline {
         }
     }
 
-    /// Counts a request in its arrival interval, which may have ended if the driver had no free
-    /// connection.
+    /// Counts a request in the interval in which it arrived. That interval may have ended, if the
+    /// request had to wait for a free connection.
     pub fn on_arrival(&mut self, at: Duration) {
         let index = self.ended.partition_point(|interval| interval.to <= at);
         let interval = self.ended.get_mut(index).unwrap_or(&mut self.current);
@@ -58,6 +65,7 @@ impl Timeline {
         self.duration = self.duration.min(end);
     }
 
+    /// Returns the time at which the current interval ends; `None` after the last interval.
     pub fn interval_end(&self) -> Option<Duration> {
         let from = self.current.from;
         if from >= self.duration {
@@ -125,7 +133,7 @@ impl FaultLog {
         FaultPeriod::update(&mut self.periods, now.since(self.started), faults);
     }
 
-    /// Returns the spans, cut off at the time `end` of the run.
+    /// Returns the time span of each fault, cut off at the time `end` of the run.
     pub fn until(&self, end: Duration) -> Vec<FaultSpan> {
         let spans = self.periods.iter().map(|period| FaultSpan {
             fault: period.fault.clone(),
@@ -170,5 +178,5 @@ impl<T: Copy> FaultPeriod<T> {
     }
 }
 
-/// Far more than a picture can show.
+/// The maximum number of periods that are kept: far more than a picture can show.
 const MAX_SPANS: usize = 1_000;

@@ -1,9 +1,17 @@
-//! An admin command in progress: it waits for an idle leader, gives the command to it, and waits
-//! for the change to end.
+//! A *job* is an admin command in progress. It waits for an idle leader, gives it the command, and
+//! waits for the resulting ring change to end.
 //!
 //! ```text
-//! [Stuck --dead nodes are given up-->] Queued --sent to an idle leader--> Running --> result
+//! Stuck --dead nodes are given up--> Queued --sent to an idle leader--> Running --> result
 //! ```
+//!
+//! Most jobs begin as `Queued`. Only a forced removal can be `Stuck`: the cluster must first
+//! [give up](super::voters) the dead nodes, which may then never start again. A restart, or a
+//! command that is done at once, begins as `Running` and sends nothing to the leader.
+//!
+//! [`AdminJob::start`] creates a job. The caller then alternates between [`AdminJob::poll`] and
+//! running an event, until the job is ready. Each `poll_` function likewise returns `Pending`
+//! instead of waiting, and `ready!` passes that on.
 //!
 //! This is the simulated operator. It sees the true state of every node, but acts only as a real
 //! one can: it starts and stops processes, and calls
@@ -36,24 +44,24 @@ use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
 pub struct AdminJob {
     command: AdminCommand,
     state: AdminState,
-    /// Reset on each state change.
+    /// The timeouts of the current state.
     timer: WaitTimer,
     started: Time,
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
-    /// Present if the job has restarted a node. It submits no change then, and waits for the node
-    /// to settle.
+    /// The node that a `Restart` has started, and the report so far.
     restarted: Option<(NodeId, RestartReport)>,
     /// Receives the result of the change that the job has submitted.
     result_receiver: Option<Receiver<Result<AdminResult, Error>>>,
+    /// The result, once it was received or set by `finish_early`.
     result: Option<Result<AdminResult, Error>>,
 }
 
 /// The states of a job, in order. A job may skip the first ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// Waiting for the survivors to replace these dead voters, or to finish a change without these
-    /// nodes.
+    /// The removal of these dead nodes cannot begin. The survivors must first appoint new voters,
+    /// or finish the running change without these nodes.
     Stuck(BTreeSet<NodeId>),
     /// Waiting for an idle leader.
     Queued,
@@ -67,7 +75,7 @@ impl AdminJob {
         // A restart stays possible on full disks, because only a restart makes a stopped WAL accept
         // writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
-            cluster.world.hosts.check_room()?;
+            cluster.world.hosts.check_disk_space()?;
             check_none_given_up(&cluster.world, &command)?;
         }
 
@@ -83,6 +91,7 @@ impl AdminJob {
             result: None,
         };
 
+        // `joiner` and `removal` reject an invalid command now. `submit` calls them again later.
         match command {
             AdminCommand::AddNode { name, weight, zone, via } => {
                 if let Some(via) = via {
@@ -109,7 +118,8 @@ impl AdminJob {
                     follow_only_node(cluster, id)?;
                 }
                 job.restarted = Some((id, report));
-                // The leader helps a restarted node without being asked.
+                // There is nothing to submit: if the node needs a restore or a hand-off, the leader
+                // starts that as a task of its own.
                 job.state = AdminState::Running;
                 // Discard the outcomes of earlier tasks, which are not about this restart.
                 cluster.changes.take_tasks();
@@ -137,14 +147,14 @@ impl AdminJob {
         self.state = AdminState::Running;
     }
 
-    /// Runs a command until the leader has begun its change.
+    /// Runs a command until the leader has begun its change, which continues in the background.
     pub fn launch(cluster: &mut Cluster, command: AdminCommand) -> Result<(), Error> {
         let mut job = AdminJob::start(cluster, command)?;
         cluster.run_until(|cluster| job.poll_running(cluster))?;
 
         // The job is dropped here. If its change has ended already, the result is left for
         // `take_ring_change`.
-        if job.has_ended()
+        if job.receive_result()
             && let Some(result) = job.result
         {
             cluster.changes.keep_unclaimed(job.command, result);
@@ -152,9 +162,10 @@ impl AdminJob {
         Ok(())
     }
 
-    /// Advances the job until it is done.
+    /// Does what the job can do now, and returns its result if it is done.
     pub fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
         if let Err(error) = ready!(self.poll_running(cluster)) {
+            // If nodes were given up, the error must not claim that nothing was changed.
             let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
             if is_forced && !cluster.world.hosts.given_up().is_empty() {
                 return Poll::Ready(Err(error.after_giving_up()));
@@ -162,15 +173,16 @@ impl AdminJob {
             return Poll::Ready(Err(error));
         }
 
+        // A restart waits until the leader has done what it can for the node.
         if let Some((id, report)) = &mut self.restarted {
             let notes = ready!(poll_settled(cluster, &[*id], &mut self.timer))?;
             report.notes.extend(notes);
             return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
 
-        // A job also waits for the tasks that its change has caused, but not for the change of the
-        // next job.
-        let is_over = self.has_ended()
+        // Any other job waits for its change, and then for the tasks that the leader starts on its
+        // own, such as replacing a voter. It does not wait for the change of the next job.
+        let is_over = self.receive_result()
             && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
         let wait_result = ready!(poll_change(cluster, &mut self.timer, is_over));
 
@@ -190,7 +202,7 @@ impl AdminJob {
         Poll::Ready(result)
     }
 
-    /// Advances a job until it is [running](AdminState::Running).
+    /// Moves the job through `Stuck` and `Queued`. Ready once it is [running](AdminState::Running).
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
         if let AdminState::Stuck(dead_nodes) = &self.state {
             ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
@@ -235,8 +247,8 @@ impl AdminJob {
             AdminCommand::RemoveNodes { names, force } => {
                 let (nodes, change) = removal(&cluster.world, &cluster.changes, names, *force)?;
                 ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
-                // Force only the removal of stopped nodes: the leader would mistake a partitioned
-                // node for dead.
+                // Keep `force` only for nodes that are really down. The leader judges by gossip, so
+                // it would mistake a partitioned node for dead.
                 *force = matches!(change, Change::ForceRemove(_));
             }
             AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
@@ -244,6 +256,7 @@ impl AdminJob {
 
         let (reply, result_receiver) = channel();
         self.result_receiver = Some(result_receiver);
+        // A clear reports how many keys it has deleted, so count them first.
         let cleared_keys =
             if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
         let waiter = ChangeWaiter { command, cleared_keys, reply };
@@ -252,8 +265,9 @@ impl AdminJob {
         Poll::Ready(Ok(()))
     }
 
-    /// Returns true if the job's own change has ended.
-    fn has_ended(&mut self) -> bool {
+    /// Stores the result of the job's change, if it has arrived. Returns true if the job has a
+    /// result.
+    fn receive_result(&mut self) -> bool {
         if let Some(result_receiver) = &self.result_receiver
             && let Ok(result) = result_receiver.try_recv()
         {
@@ -281,8 +295,8 @@ fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeRep
     let tracker = track(&cluster.world, &Change::Add(member.clone()));
     create_founders(cluster, std::slice::from_ref(&member))?;
 
-    // Terms restart at 1. Without this reset, new leaders would look deposed and their changes
-    // would be ignored.
+    // The cluster may have had nodes before, and election terms now restart at 1. Forget the old
+    // term, or the new leaders would look deposed and their changes would be ignored.
     cluster.world.ready_term = 0;
     cluster.observers.observe(&cluster.world, Observation::Founded);
     hurry_election(cluster);

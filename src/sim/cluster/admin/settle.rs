@@ -2,7 +2,8 @@
 //!
 //! A node is settled when it has the current topology, has handed over the ranges that it no longer
 //! owns, and has restored the data that it lost. The node and the leader do this by themselves; the
-//! operator only waits.
+//! *operator*, who has started the node, only waits. The wait ends with *notes*, such as "node2
+//! is serving, but no leader has heard from it yet".
 
 use std::task::{Poll, ready};
 
@@ -34,16 +35,18 @@ pub(in crate::cluster) fn poll_settled(
     let is_over = !is_settling(world, &cluster.changes, started, awaits_gossip);
     let result = ready!(poll_change(cluster, timer, is_over));
 
-    let tasks = cluster.changes.take_tasks();
+    // The wait is over. Report the hand-offs and restores that have ended, then the nodes that
+    // still wait for one.
+    let ended_tasks = cluster.changes.take_tasks();
     let mut notes: Vec<_> =
-        tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
+        ended_tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
     let unsettled_nodes = started.iter().copied().filter(|id| !world.is_settled(*id));
     match result {
         Ok(()) => {
             for id in unsettled_nodes {
                 // A node for which a task has ended needs no second note.
-                if !tasks.keys().any(|task| task.is_for(id)) {
+                if !ended_tasks.keys().any(|task| task.is_for(id)) {
                     notes.push(waiting_note(world, id));
                 }
             }
@@ -66,8 +69,8 @@ pub(in crate::cluster) fn poll_settled(
     Poll::Ready(Ok(notes))
 }
 
-/// Returns true if the leader has work left. While the operator `awaits_gossip`, that includes
-/// hearing from every started node.
+/// Returns true if the leader has work left. With `awaits_gossip`, it also returns true while the
+/// leader has yet to hear from one of the `started` nodes, and so cannot know what that node needs.
 fn is_settling(
     world: &World,
     changes: &ChangeLog,
@@ -87,8 +90,8 @@ fn is_settling(
     leader.next_task(world.monotonic()).is_some() || (awaits_gossip && is_unheard)
 }
 
-/// Returns true if gossip has brought the node's own report to the leader, and the node has the
-/// current topology.
+/// Returns true if the node has the current topology, and the leader knows from gossip what the
+/// node now reports about itself: its incarnation, its epoch and the health of its data.
 fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
     let Some(agent) = world.hosts.agent(id) else { return false };
     let report = agent.membership().self_report(id);
@@ -108,7 +111,7 @@ pub(in crate::cluster) fn task_note(
     }
 }
 
-/// Says why the hand-off of a node's foreign keys has failed. A complete one needs no note.
+/// Says why a node has failed to hand over the keys that it no longer owns. Success needs no note.
 fn hand_off_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> Option<String> {
     let ChangeOutcome::Aborted { silent } = *outcome else { return None };
     let name = world.hosts.name(id);
@@ -158,6 +161,8 @@ fn waiting_note(world: &World, id: NodeId) -> String {
         return format!("{name} is serving, but no leader has heard from it yet");
     }
 
+    // The node is recovering. Its restore waits for replicas that are down, or else for the voters
+    // that an election needs.
     let limitation = limitation(world, id);
     let awaited_replicas = match world.leader_agent() {
         Some(leader) if is_heard_by(world, leader, id) => {
@@ -178,7 +183,7 @@ fn waiting_note(world: &World, id: NodeId) -> String {
     format!("{name} {limitation} until {} {verb} up, because {reason}", list(&awaited_names))
 }
 
-/// Says what a recovering node does not do.
+/// Describes the state of a recovering node, as the words that follow its name.
 fn limitation(world: &World, id: NodeId) -> &'static str {
     if world.hosts.has_lost_vote(id) {
         "has lost data and serves no requests"

@@ -1,4 +1,7 @@
 //! Checks whether an admin command can run now.
+//!
+//! A node is *given up* once a forced removal has abandoned it. It must never run again, even if
+//! that removal has not finished.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +25,8 @@ pub(in crate::cluster) fn joiner(
     let member = node::joiner(&world.topology, name, weight, zone)
         .map_err(|why| world.hosts.rejected(why))?;
 
-    // A node that is joining or has just left is no member, but its directory has that name.
+    // A node that is joining or has just left is not a member, but its directory still takes up the
+    // name.
     if let Some(host) = world.hosts.values().find(|host| host.name.eq_ignore_ascii_case(name)) {
         return Err(Error::NodeExists { label: host.name.to_string() });
     }
@@ -64,8 +68,8 @@ pub(super) fn removal_of(
         .map_err(|why| world.hosts.rejected(why))
 }
 
-/// Checks that no change is in progress, and that not all nodes are down: then no log could record
-/// the command.
+/// Checks that no change is in progress. Also fails if all nodes are down, because no log could
+/// record the command.
 pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Error> {
     changes.check_no_change(world)?;
 
@@ -76,10 +80,12 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
     Ok(())
 }
 
-/// Checks that a node may be started again. One that has been removed or replaced could elect
-/// itself with an old log.
+/// Checks that a node may be started again. A node that has left the ring or was given up may not,
+/// because it could elect itself with its outdated log.
 pub(super) fn check_restart(world: &World, name: &str) -> Result<(), Error> {
     let host = world.hosts.get(world.hosts.find(name)?);
+    // The error lists the nodes whose forced removal is unfinished. A retiring node has left the
+    // ring already, so its error lists none.
     let leavers = match host {
         Some(host) if host.is_retiring => Vec::new(),
         Some(host) if host.is_given_up => world.hosts.given_up(),
@@ -88,8 +94,8 @@ pub(super) fn check_restart(world: &World, name: &str) -> Result<(), Error> {
     Err(Error::NodeGivenUp { label: name.to_owned(), leavers })
 }
 
-/// Checks that no node was given up, unless `command` removes all that were. Other commands would
-/// ask for their restart.
+/// While nodes are given up, allows only the forced removal of all of them. Any other command would
+/// ask the user to restart them, which is forbidden.
 pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
     let leavers = world.hosts.given_up();
     let removed = match command {

@@ -1,12 +1,20 @@
 //! Operator intervention for a stuck cluster: a majority of the voters is permanently lost, a ring
 //! change waits for lost nodes, or the only node has lost its vote.
 //!
-//! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the
-//! operator rules, and the simulated operator follows them here:
+//! The *voters* are the members that elect the leader. `removenode --force` has two remedies:
+//! - Without a majority of voters, one surviving node *appoints* new voters.
+//! - If a change waits for the dead nodes and can no longer abort, the leader *gives up* on them.
+//!
+//! The [job](super::job) of a forced removal asks [`is_stuck_without`] whether it needs a remedy,
+//! then calls [`poll_unstuck`] until the removal can begin. The job of a restart calls
+//! [`follow_only_node`] if the cluster has one node.
+//!
+//! No protocol can make these remedies safe by itself. So `guide membership` gives the operator
+//! three rules, which the simulated operator follows here:
 //! 1. The nodes to remove are stopped, and never start again.
 //! 2. All other nodes run, and reach each other.
-//! 3. At least one of them knows the last join, removal and clear. Otherwise that command would be
-//!    undone.
+//! 3. At least one of the other nodes knows the last join, removal and `clear --data`. Otherwise
+//!    that command would be undone.
 
 use std::collections::BTreeSet;
 use std::task::Poll;
@@ -24,27 +32,29 @@ use crate::cluster::Cluster;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
 
-/// Returns true if the `nodes` are down, and the cluster cannot begin their removal until it has
-/// given them up.
+/// Returns true if the `nodes` are down, and their forced removal needs a remedy before it can
+/// begin.
 ///
 /// # Errors
-/// The reason why it cannot give them up.
+/// Fails if a remedy is needed, but the removal is invalid or would break the operator's rules.
 pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> Result<bool, Error> {
     let world = &cluster.world;
     if nodes.is_empty() || !nodes.iter().all(|id| world.hosts.is_down(*id)) {
         return Ok(false);
     }
 
+    // `removal_of` is called only to check that the removal is valid.
+    let force = true;
     let is_past_abort = !world.topology.record().can_abort();
     if needs_voters(world, nodes) {
-        removal_of(world, nodes, true)?;
+        removal_of(world, nodes, force)?;
         check_survivors(world, nodes)?;
         return Ok(true);
     }
 
     // A running change that can no longer abort would wait for these nodes for ever.
     if is_past_abort {
-        removal_of(world, nodes, true)?;
+        removal_of(world, nodes, force)?;
     }
     Ok(is_past_abort)
 }
@@ -52,11 +62,18 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
 /// `dead_nodes`.
 fn needs_voters(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
-    if !world.missing_voters().is_empty() || world.topology.record().loses_next_ring(dead_nodes) {
+    // No leader can be elected without a majority of the voters.
+    if !world.missing_voters().is_empty() {
         return true;
     }
 
-    // A node that has accepted a proposal needs a majority of its voters too.
+    // A change that can no longer abort has lost its whole next ring. Only an appointment can take
+    // the cluster back to the old ring.
+    if world.topology.record().loses_next_ring(dead_nodes) {
+        return true;
+    }
+
+    // A node that has accepted a proposed topology also needs a majority of that topology's voters.
     world.hosts.agents().any(|(_, agent)| {
         let Some(proposal) = agent.election().uncommitted() else { return false };
         let is_pending = proposal.topology.epoch() > world.topology.epoch();
@@ -71,7 +88,7 @@ pub(super) fn poll_unstuck(
     dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
 ) -> Poll<Result<(), Error>> {
-    // The change may have ended without some of them.
+    // Skip the nodes that have left the topology since the job began.
     let dead_nodes: BTreeSet<NodeId> = dead_nodes
         .iter()
         .copied()
@@ -86,7 +103,7 @@ pub(super) fn poll_unstuck(
         }
         let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
         return match poll_change(cluster, timer, is_over) {
-            // The leader has yet to hear that the nodes are dead.
+            // The change looks blocked until the leader hears that the nodes are dead, so wait on.
             Poll::Ready(Err(_)) if may_wait(cluster, timer.since) => Poll::Pending,
             result => result,
         };
@@ -94,12 +111,14 @@ pub(super) fn poll_unstuck(
 
     // No leader can be elected until a survivor appoints new voters.
     if is_retry_due {
-        if !matches!(removal_of(&cluster.world, &dead_nodes, true)?, Change::ForceRemove(_)) {
+        // If the node to remove is up again, its removal is an ordinary one, which needs a leader.
+        let force = true;
+        if !matches!(removal_of(&cluster.world, &dead_nodes, force)?, Change::ForceRemove(_)) {
             return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
         }
         let survivor = check_survivors(&cluster.world, &dead_nodes)?;
         if ask_to_appoint(cluster, survivor, &dead_nodes) {
-            // The wait for gossip is over, and the wait for the election begins.
+            // Give the new voters a full timeout to elect a leader.
             *timer = WaitTimer::new(cluster.world.now);
         }
     }
@@ -115,12 +134,13 @@ pub(super) fn poll_unstuck(
 /// appointed voters.
 fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet<NodeId>) -> bool {
     let world = &cluster.world;
-    // A leader without a majority is about to step down. It would begin a change that cannot end.
+    // If the survivor still leads, wait until it steps down for lack of a majority. As the leader
+    // it would begin a change that cannot end. It appoints voters only if the next ring is lost.
     let is_leader = world.hosts.agent(survivor).is_some_and(|agent| agent.election().is_leader());
     if is_leader && !world.topology.record().loses_next_ring(dead_nodes) {
         return false;
     }
-    // Gossip has yet to tell the survivor of a death, or of the last change.
+    // Wait until gossip has told the survivor of every death, and of the last change.
     let believes_one_alive =
         dead_nodes.iter().any(|id| world.hosts.is_believed_alive(survivor, *id));
     if believes_one_alive || !knows_last_change(world, survivor) {
@@ -141,9 +161,9 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet
     }
 
     give_up(&mut cluster.world, dead_nodes);
-    // A sole node that lost its WAL took a high term from its clock, which the survivors may never
-    // have seen. Without this reset, the next leader would look deposed and its changes would be
-    // ignored.
+    // The simulator ignores a leader whose term is below `ready_term`, taking it for deposed. But
+    // the survivors may never have seen that term: a sole node that lost its WAL takes a very high
+    // one from its clock. So lower `ready_term`, or the next leader could be ignored.
     cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.hosts.term_of(survivor));
     cluster.world.faults.last_disruption = cluster.world.now;
     cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
@@ -199,8 +219,8 @@ fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeI
         }
     }
 
-    // One of them must know the last change (rule 3). They choose the voters by the newest topology
-    // that such a survivor has.
+    // A survivor must know the last change (rule 3). Choose the voters by the newest topology among
+    // the survivors that do. The first of these voters will make the appointment.
     let newest_topology = survivors()
         .filter(|id| knows_last_change(world, *id))
         .filter_map(|id| world.hosts.agent(id))
@@ -212,8 +232,8 @@ fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeI
         return Ok(*first_voter);
     }
 
-    // The error suggests restarting a dead node. One that was given up may not start, so it is
-    // named only if there is no other.
+    // No survivor knows the last change, so the error suggests restarting a dead node. A node that
+    // was given up must not start, so name it only if there is no other.
     let given_up = world.hosts.given_up();
     let mut names = world.hosts.names_of(dead_nodes);
     if names.iter().any(|name| !given_up.contains(name)) {
@@ -232,8 +252,9 @@ fn choose_voters(
         .map_err(|why| world.hosts.rejected(why))
 }
 
-/// Records the topology with which the only node has started. If its WAL has lost the newest
-/// topology, the cluster continues from the older one.
+/// Aligns the simulator with the cluster's only node, which has just restarted. If the node's WAL
+/// has lost the newest topology or term, no other node can restore them. So the simulator goes back
+/// to what the node has.
 ///
 /// # Errors
 /// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
@@ -243,7 +264,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     let election = agent.election();
     let node_topology = election.committed().clone();
 
-    // An accepted topology is not lost, because the node commits it again.
+    // The node still has the newest topology if it has only accepted it: it will commit it again.
     let newest = world.topology.record();
     let has_accepted =
         election.uncommitted().is_some_and(|proposal| proposal.topology.record() == newest);
@@ -260,18 +281,17 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
         }
         cluster.world.topology = node_topology;
     }
-    // Without this reset, new leaders would look deposed and their changes would be ignored.
+    // Terms start over. Otherwise the simulator would take the node for a deposed leader.
     cluster.world.ready_term = 0;
     cluster.observers.observe(&cluster.world, Observation::Founded);
     Ok(())
 }
 
-/// Returns true if a node's topology has the true members and the last clear. Its epoch and its
-/// voters may be older, and it may have missed the end of a change that was aborted.
+/// Returns true if the cluster can safely continue from the topology of node `id` (rule 3).
 ///
-/// The node may have missed stages of a running change. The cluster can return to the old ring,
-/// which gets every write before [`Stage::Retiring`], or continue to the new ring, which has all
-/// data from [`Stage::ReadBoth`] on.
+/// That topology must have the same members and the same last clear as the true one, the newest
+/// that was committed. Its epoch and its voters may be older. The node may also have missed stages
+/// of a change, or its abort, if the ring that the node would end up with has all the data.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
     let Some(agent) = world.hosts.agent(id) else { return false };
     let node_record = agent.election().committed().record();
@@ -284,10 +304,11 @@ fn knows_last_change(world: &World, id: NodeId) -> bool {
     }
 
     if node_record.can_abort() {
-        // The node would return to the old ring.
+        // The node would return to the old ring, which gets every write until `Retiring`.
         world.topology.stage() != Some(Stage::Retiring)
     } else {
-        // The node would continue to its new ring.
+        // The node would continue to its next ring. That ring has all the data only if the true
+        // change leads to it too, and has finished copying.
         !true_record.can_abort() && node_record.next_members() == true_record.next_members()
     }
 }

@@ -1,5 +1,8 @@
-//! Waiting for a leader, or for a change to finish. Each wait is polled between events and has a
-//! timeout.
+//! Waiting for a leader, or for a ring change to finish.
+//!
+//! An admin command runs as a [job](super::job::AdminJob), which calls the `poll_` functions
+//! between simulated events. They return `Pending` until the wait has succeeded, has timed out in
+//! virtual time, or cannot succeed without the operator.
 
 use std::collections::BTreeSet;
 use std::task::{Poll, ready};
@@ -24,11 +27,13 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The start times of a wait's timeouts.
 #[derive(Debug)]
 pub(in crate::cluster) struct WaitTimer {
+    /// The start of the whole wait.
     pub(in crate::cluster) since: Time,
     /// The last time at which a leader was running a change.
     last_led: Time,
     /// The start of the current wait for a leader, while a job is queued.
     leaderless_since: Option<Time>,
+    /// The earliest time at which to ask a node again.
     retry_at: Time,
 }
 
@@ -57,7 +62,8 @@ pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, 
     })
 }
 
-/// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
+/// Waits for a leader that can propose. Returns E204 at once if too few voters are left for a
+/// majority, and otherwise after the timeout.
 fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
     let world = &cluster.world;
     match world.ready_leader() {
@@ -80,7 +86,7 @@ pub(super) fn poll_idle_leader(
     let leader = ready!(poll_leader(cluster, leaderless_since))?;
     timer.leaderless_since = None;
 
-    // The change of an earlier job goes first.
+    // If an earlier job's repair was lost with its leader, it is restarted and goes first.
     cluster.retry_change();
     if cluster.changes.is_idle() && cluster.world.takes_commands(leader) {
         return Poll::Ready(Ok(leader));
@@ -93,8 +99,8 @@ pub(super) fn poll_idle_leader(
     }
 }
 
-/// Waits until `leader` has heard which of the `leavers` are up, because it judges their removal by
-/// its gossip.
+/// Waits until `leader` knows from gossip which of the `leavers` are up and which are down. The
+/// leader accepts or refuses their removal by what it believes, which may be outdated.
 pub(super) fn poll_gossip(
     cluster: &Cluster,
     leader: NodeId,
@@ -129,10 +135,11 @@ pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
         && cluster.world.queue.next_at().is_some()
 }
 
-/// Waits until the leader's work `is_over`, or returns the reason why it will not be.
+/// Waits for the leader's work, until the caller finds that it `is_over`. Fails if the change is
+/// blocked, has no leader or takes too long, or if the user interrupts.
 ///
-/// After an error the change stays in progress. An interrupt does not end the wait for a clear,
-/// which is short.
+/// After an error the change stays in progress. An interrupt does not end the wait for a clear
+/// (`clear --data`), which is short.
 pub(in crate::cluster) fn poll_change(
     cluster: &Cluster,
     timer: &mut WaitTimer,
@@ -148,7 +155,8 @@ pub(in crate::cluster) fn poll_change(
 
     // The wait for a leader counts from the last time that one ran a change.
     // Otherwise a long change would time out as soon as it lost its leader.
-    if world.ready_leader().is_some() && cluster.changes.progress(world).is_some() {
+    let is_led = world.ready_leader().is_some() && cluster.changes.progress(world).is_some();
+    if is_led {
         timer.last_led = world.now;
     } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty()
     {

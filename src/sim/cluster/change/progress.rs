@@ -1,4 +1,7 @@
-//! Describes the current change: its progress, and what blocks it.
+//! Describes the current [ring change](super): its progress, and what blocks it.
+//!
+//! An operator's command begins a change, or the leader begins one by itself as a *task*, such as
+//! restoring a node.
 
 use kvsim_core::error::outcome::{self, SilentNode};
 use kvsim_core::protocol::agent::LeaderTask;
@@ -13,9 +16,10 @@ use crate::cluster::world::World;
 use crate::cluster::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
 
 impl ChangeLog {
-    /// Returns the stage and the percent done of the change in progress.
+    /// Returns the stage (if it is in one) and the percent done of the change in progress.
     pub fn progress(&self, world: &World) -> Option<(Option<Stage>, u8)> {
         let change = self.current()?;
+        // The leader's state machine for the change, unless the leader is down or has abandoned it.
         let machine = machine(world, change);
 
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
@@ -71,11 +75,13 @@ impl ChangeLog {
             return Ok(());
         }
 
-        // A task is worth waiting for unless it is blocked. If the voters have no majority, it only
-        // looks blocked: it has ended with its leader.
-        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task);
-        if is_task && (self.blocked(world).is_none() || !world.missing_voters().is_empty()) {
-            return Ok(());
+        if self.running_origin().is_some_and(ChangeOrigin::is_task) {
+            // Without a majority of voters the task only looks blocked: it has ended with its
+            // leader.
+            let has_lost_majority = !world.missing_voters().is_empty();
+            if has_lost_majority || self.blocked(world).is_none() {
+                return Ok(());
+            }
         }
         Err(self.busy(world))
     }
@@ -127,6 +133,7 @@ impl ChangeLog {
     }
 }
 
+/// Explains why no leader is elected.
 pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
     let voters = world.hosts.names_of(&world.topology.record().voters);
     let missing = world.missing_voters();
@@ -135,14 +142,14 @@ pub(in crate::cluster) fn no_leader_reason(world: &World) -> NoLeaderReason {
     } else if !missing.is_empty() {
         let missing = list(&world.hosts.names_of(&missing));
         format!("{missing} cannot vote, and an election needs a majority of the voters")
-    } else if world.hosts.check_room().is_err() {
+    } else if world.hosts.check_disk_space().is_err() {
         "the disk is full, so votes cannot be written".to_owned()
     } else {
         format!("the voters ({}) have not agreed on one", list(&voters))
     };
 
-    // If a missing voter was given up, an appointment is under way. The error then names the nodes
-    // that were given up.
+    // If a forced removal has given up on a missing voter, new voters are being appointed in its
+    // place. The error then names all nodes that were given up, not the voters that are down.
     let given_up = world.hosts.given_up();
     let down = world.hosts.names_of(missing.iter().filter(|id| world.hosts.is_down(**id)));
     let has_appointment = down.iter().any(|name| given_up.contains(name));
@@ -166,8 +173,8 @@ fn why_stuck(world: &World, id: NodeId, leader: NodeId) -> Absence {
     }
 }
 
-/// Returns the error for a change that aborted for lack of the node `id`, by the true state of that
-/// node.
+/// Returns the error for a change that aborted because the node `id` did not answer. The simulator
+/// knows the node's true state, so the error can say why.
 pub(super) fn aborted(
     world: &World,
     observed: &ObservedChange,

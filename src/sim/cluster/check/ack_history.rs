@@ -6,9 +6,27 @@
 //! (KV-4), it keeps a hash of every entry. It also counts [anomalies], and tracks the versions
 //! destroyed by power losses: a write may be missing once every node that confirmed it has lost it.
 //!
-//! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
-//! A node that confirms a version again after losing it still counts as having lost it. After a
-//! reopening, the newest recovered version of each key counts as acknowledged.
+//! A write passes through these calls:
+//!
+//! 1. `on_write`, when its coordinator gives it a version.
+//! 2. `on_failed` if it definitely fails, or `acknowledged` (through `on_stored`) if it succeeds.
+//! 3. `on_confirmed`, for each replica whose confirmation arrives after the acknowledgement.
+//!
+//! Later events take copies away, and so lower what the checks may expect: `on_power_loss`,
+//! `on_moved` and `on_aborted` (a ring change ends), `on_removed` (a forced removal), `on_cleared`
+//! and `on_emptied`.
+//!
+//! # Terms
+//! - An *update* is an atomic read-modify-write, which runs Paxos on its key. Replicas store its
+//!   *ballots* as tombstones under hidden keys.
+//! - An update may store the old value again under a higher version. The entry's [id](Entry::id)
+//!   then remains the version of the write that the value came from.
+//! - A *clear* (`clear --data`) deletes every entry whose id is at or below a given version.
+//!
+//! # Caveats
+//! A key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`]. A node
+//! that confirms a version again after losing it still counts as having lost it. When a data
+//! directory is reopened, the newest version of each key in its WALs counts as acknowledged.
 
 mod anomalies;
 
@@ -38,7 +56,7 @@ pub(in crate::cluster) use anomalies::{
 #[derive(Debug, Default)]
 pub struct AckHistory {
     keys: KeyMap<KeyHistory>,
-    /// The [`hash`] of every entry that was written before the last one of its key.
+    /// The [`entry_hash`] of every written entry, except the last one of each key.
     overwritten: HashSet<u64, ByToken<0>>,
     /// True if the hashes are no longer kept, which disables the check that nodes hold only what
     /// clients wrote (KV-4). Set automatically after many overwrites.
@@ -48,10 +66,11 @@ pub struct AckHistory {
     pub(in crate::cluster) reads: u64,
     /// The reads that returned an entry which no client wrote (KV-4).
     pub(in crate::cluster) unwritten_reads: Vec<Violation>,
-    /// An operator has deleted all versions up to this one.
+    /// The last clear has deleted all versions up to this one.
     cleared_before: Option<Version>,
     /// The number of acknowledged writes.
     pub(in crate::cluster) writes: u64,
+    /// The versions of each key that power losses have taken from nodes.
     power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
     /// The state of each node just before it lost power. Kept until its next start.
     pub(in crate::cluster) crash_snapshots: BTreeMap<NodeId, CrashSnapshot>,
@@ -80,7 +99,7 @@ pub struct UnsyncedLoss {
     pub quorum: usize,
     /// True if this node was the key's only replica at that time.
     pub was_only_replica: bool,
-    /// True if the node has started without noticing this loss.
+    /// True if the node's disk was corrupted, and the node has restarted without noticing.
     pub is_unaware: bool,
 }
 
@@ -89,7 +108,7 @@ pub struct UnsyncedLoss {
 pub struct KeyHistory {
     /// The newest acknowledged write.
     pub(in crate::cluster) acked: Option<AckedWrite>,
-    /// The [`hash`] of the last entry that was written, or 0.
+    /// The [`entry_hash`] of the last entry that was written, or 0 before the first.
     last_written: u64,
     /// `None` for most keys.
     special: Option<Box<SpecialWrites>>,
@@ -104,8 +123,7 @@ struct SpecialWrites {
     deleting: BTreeSet<Version>,
     /// The versions that expire, and when.
     expiring: Vec<(Version, Time)>,
-    /// The values that an update has stored again, each as its new version and the id of the
-    /// original write. A clear deletes such a value if it covers the id.
+    /// The version and the id of each value that an update has stored again.
     rewritten: Vec<(Version, Version)>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<TimedWrite>,
@@ -122,7 +140,7 @@ pub struct AckedWrite {
     value_hash: u64,
     /// The value, unless it is too long for a report.
     short_value: Option<Value>,
-    /// The time at which the write began.
+    /// The time at which the write began, if that is known, or else the time in its version.
     began: Time,
     /// The virtual time of the acknowledgement. For a recovered version it is the time in that
     /// version.
@@ -138,11 +156,12 @@ struct Holders {
     confirmed: NodeList,
     /// The nodes that it was sent to: during a ring change, the owners on both rings.
     targets: NodeList,
-    /// The nodes that have since stopped being owners, and have dropped it.
+    /// The nodes that have since stopped being replicas of the key, and have dropped it.
     former_owners: NodeList,
 }
 
-/// Every write is hashed twice, which SipHash would make 3 % of its cost.
+/// A cheap hash, because the holders of every write are hashed twice. SipHash would take 3 % of a
+/// write's time.
 impl Hash for Holders {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let mut hash = 1;
@@ -189,6 +208,8 @@ impl SharedHolders {
 }
 
 impl AckedWrite {
+    /// Describes the write of `entry`. Its times are those of the version, until the caller sets
+    /// them.
     pub(in crate::cluster) fn new(
         entry: &Entry,
         confirmed: NodeList,
@@ -233,8 +254,8 @@ impl AckedWrite {
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node
     /// that has lost it.
     ///
-    /// If all targets confirmed and keep it, every replica must. Otherwise only those that
-    /// confirmed it and stayed owners.
+    /// If every target has confirmed the write and keeps it, later replicas must have got it too.
+    /// Otherwise only the replicas count that confirmed it, and have been replicas ever since.
     pub(in crate::cluster) fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
         let Holders { confirmed, targets, former_owners } = &*self.holders;
         let was_everywhere =
@@ -270,12 +291,12 @@ impl KeyHistory {
     /// Returns true if a write at or above `version` is a delete that may take effect, or has
     /// expired.
     ///
-    /// A delete can reuse the version if its coordinator's clock was set back and its WAL lost the
-    /// earlier write.
+    /// A delete at `version` itself counts, because a coordinator can issue a version twice if its
+    /// clock was set back and its WAL lost the first write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
         let Some(special) = &self.special else { return false };
         let newest_delete = special.deleted.max(special.deleting.last().copied());
-        if newest_delete >= Some(version) {
+        if newest_delete.is_some_and(|delete| delete >= version) {
             return true;
         }
         special.expiring.iter().any(|&(expiring, at)| expiring >= version && at <= now)
@@ -285,8 +306,7 @@ impl KeyHistory {
         self.special.get_or_insert_default()
     }
 
-    /// Notes that the write of `version` is acknowledged or indeterminate. It matters only if the
-    /// write is a delete.
+    /// If `version` is a delete without an outcome, notes that it is acknowledged or indeterminate.
     fn settle_delete(&mut self, version: Version) {
         if let Some(special) = &mut self.special
             && special.deleting.remove(&version)
@@ -305,9 +325,11 @@ impl KeyHistory {
     }
 }
 
-/// Collapses pairs of a version and the threshold from which it may be gone (an expiry time, or an
-/// id for a clear) into one pair, to bound their memory. That pair has the highest version and the
-/// lowest threshold, so it allows every loss that any of them allowed.
+/// Bounds the memory of `expiring` or `rewritten` by collapsing it into one pair.
+///
+/// Each pair is a version and the threshold from which it may be gone: its expiry time, or the id
+/// that a clear must reach. The remaining pair has the highest version and the lowest threshold, so
+/// it excuses every loss that any of the pairs excused.
 fn collapse<T: Ord + Copy>(pairs: &mut Vec<(Version, T)>) {
     let Some((mut max_version, mut min_threshold)) = pairs.pop() else { return };
     for (version, threshold) in pairs.drain(..) {
@@ -318,7 +340,7 @@ fn collapse<T: Ord + Copy>(pairs: &mut Vec<(Version, T)>) {
 }
 
 /// Hashes a key with the version, value and expiry of an entry.
-fn hash(key: &Key, entry: &Entry) -> u64 {
+fn entry_hash(key: &Key, entry: &Entry) -> u64 {
     let Version { time, coordinator, counter } = entry.version;
     let expires = entry.expires.unwrap_or(Time::NEVER);
     let fields =
@@ -331,24 +353,25 @@ fn hash(key: &Key, entry: &Entry) -> u64 {
 }
 
 impl AckHistory {
-    /// Notes an entry that a client wants written.
+    /// Notes an entry that a coordinator is about to write for a client.
     pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
 
-        // Note a delete.
+        // Note a delete. Only the entries of updates have a lineage.
         if entry.value.is_none() {
             let special = history.special_mut();
             if entry.lineage.is_none() {
                 special.deleting.insert(entry.version);
             } else {
-                // An update may send several entries, and only the last one has an outcome.
+                // An update may send several entries, and only the last one gets an outcome. So
+                // each counts as indeterminate at once.
                 special.deleted = special.deleted.max(Some(entry.version));
             }
         }
 
-        // Remember the entry's hash (KV-4). If it is known, the rest was done before.
+        // Remember the entry's hash (KV-4). A known hash means that this entry was noted before.
         if !self.forgets_entries {
-            let hash = hash(key, entry);
+            let hash = entry_hash(key, entry);
             if history.last_written == hash || self.overwritten.contains(&hash) {
                 return;
             }
@@ -387,9 +410,10 @@ impl AckHistory {
         }
     }
 
-    /// Records an acknowledged write, unless a clear has superseded it.
+    /// Makes `write` the key's newest acknowledged write, unless a clear has deleted it or a higher
+    /// version is acknowledged.
     pub fn acknowledged(&mut self, key: &Key, mut write: AckedWrite) {
-        if Some(write.version) <= self.cleared_before {
+        if self.cleared_before.is_some_and(|cleared| write.version <= cleared) {
             return;
         }
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
@@ -448,7 +472,8 @@ impl AckHistory {
                 key,
                 AckedWrite::new(entry, holders, owners.iter().copied().collect()),
             );
-            // The version may be known from other nodes.
+            // If this version was already recovered from another node, `acknowledged` has ignored
+            // it, so add these holders separately.
             for &node in holders.as_slice() {
                 self.on_confirmed(key, entry.version, node);
             }
@@ -469,22 +494,23 @@ impl AckHistory {
         }
     }
 
-    /// Notes that the last node has left, with its tombstones and floors. The next writes may have
-    /// lower versions.
+    /// Notes that the last node has left. Forgets the writes that may be deleted or expired: no
+    /// node remembers their versions now, so the next writes of those keys may get lower ones.
     pub(in crate::cluster) fn on_emptied(&mut self, now: Time) {
         for (_, history) in self.keys.iter_mut().filter(|(_, history)| history.may_be_gone(now)) {
             history.acked = None;
         }
     }
 
-    /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
+    /// Notes that a ring change was aborted. The `gainers` of a key were to become its replicas.
+    /// They drop the key, so their confirmations no longer count.
     pub(in crate::cluster) fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
         let mut dropped = Vec::new();
         for (key, write) in self.acked() {
             let Some(gainers) = gainers(key) else { continue };
             for &node in gainers.as_slice() {
-                // A node that confirmed the write as an owner and lost it has nothing to drop. Its
-                // loss must still count.
+                // The node may have confirmed the write when it was a replica earlier, and lost it
+                // in a power loss. It stays listed, because only losses of confirmed copies count.
                 let has_lost_as_owner = write.holders.former_owners.contains(node)
                     && self.has_lost(node, key, write.version);
                 if !has_lost_as_owner {
@@ -501,7 +527,8 @@ impl AckHistory {
         }
     }
 
-    /// Notes that a ring change is complete: the nodes that lost a key drop it.
+    /// Notes that a ring change is complete. The `losers` of a key are no longer its replicas, and
+    /// drop it.
     pub(in crate::cluster) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
         for (key, history) in self.keys.iter_mut() {
             let Some(losers) = losers(key) else { continue };
@@ -515,9 +542,9 @@ impl AckHistory {
     /// Notes that `node` was removed with all its data. `remaining` has the newest version of each
     /// key on the other nodes.
     ///
-    /// Returns the keys that were lost with the node. No check asks for them again. A write that
-    /// power losses had destroyed before does not count.
-    pub(in crate::cluster) fn destroyed(
+    /// Forgets the acknowledged writes that no other node has, and returns their keys. Skips the
+    /// writes that power losses had already destroyed.
+    pub(in crate::cluster) fn on_removed(
         &mut self,
         node: NodeId,
         remaining: &BTreeMap<Key, Version>,
@@ -531,11 +558,12 @@ impl AckHistory {
             let Some(history) = self.keys.get_mut(&key) else { continue };
             let Some(write) = &mut history.acked else { continue };
             self.holders.unconfirm(write, node);
-            if remaining.get(&key) >= Some(&write.version) {
+            if remaining.get(&key).is_some_and(|version| *version >= write.version) {
                 continue;
             }
 
-            // A lost tombstone matters only if an older version comes back without it.
+            // A lost tombstone or expired value is reported only if an older version remains, which
+            // now comes back.
             if !write.is_gone(now) || remaining.contains_key(&key) {
                 lost_keys.push(key);
             }
@@ -616,7 +644,7 @@ impl AckHistory {
         if self.forgets_entries {
             return true;
         }
-        let hash = hash(key, entry);
+        let hash = entry_hash(key, entry);
         let history = self.get(key);
         if history.is_some_and(|history| history.last_written == hash)
             || self.overwritten.contains(&hash)
@@ -668,7 +696,7 @@ impl AckHistory {
         let is_damaged = world.hosts.get(node).is_some_and(|host| host.was_disk_damaged);
         if is_damaged
             && let Some(snapshot) = self.crash_snapshots.get(&node)
-            && snapshot.versions.get(key) >= Some(&version)
+            && snapshot.versions.get(key).is_some_and(|had| *had >= version)
         {
             return true;
         }
@@ -676,10 +704,13 @@ impl AckHistory {
     }
 
     /// Returns true if a read need not find `version`: power losses took it from a majority of the
-    /// replicas that the key had then, or from a node that was unaware of that loss.
+    /// replicas that the key had then, or from one node that [has not noticed].
     ///
-    /// Only nodes that confirmed it count, and an only replica that has taken it over from them.
-    /// For a version older than `newest` they are no longer known, so all count.
+    /// A loss counts only if its node had confirmed the version, or was the key's only replica.
+    /// Confirmations are known only for the key's `newest` acknowledged write, so every loss of an
+    /// older version counts.
+    ///
+    /// [has not noticed]: UnsyncedLoss::is_unaware
     pub(in crate::cluster) fn has_lost_majority(
         &self,
         key: &Key,

@@ -1,5 +1,16 @@
-//! Tracks each operation from version assignment to outcome, and records it in the
-//! [ack history](super::ack_history).
+//! Follows each write from its start to its outcome, and records it in the
+//! [ack history](super::ack_history), against which reads and replicas are checked.
+//!
+//! A write causes these calls, in this order:
+//!
+//! 1. [`Checkers::on_version`]: the coordinator gives it a version. The history learns the written
+//!    entry, and [`Checkers::on_write_start`] notes which writes had ended by then.
+//! 2. [`Checkers::on_decided`]: the coordinator has the outcome. The write is compared with those
+//!    that had ended before its start, and is recorded as acknowledged or indeterminate.
+//! 3. [`Checkers::on_replica_answer`]: each further replica confirms it.
+//!
+//! An *update* is a write that runs through Paxos, such as a compare-and-set or an increment. The
+//! client's request for one already triggers `on_write_start`. A read causes only `on_decided`.
 
 use kvsim_core::node::{ClientAnswer, ClientOp, Node};
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
@@ -18,11 +29,12 @@ impl Checkers {
     /// Adds recovered entries to the ack history. The newest version of each key counts as
     /// acknowledged.
     ///
-    /// A version identifies its value, so each value is read from only one replica's WAL.
+    /// The replicas of a key mostly hold the same version, and so the same value. Such a value is
+    /// read from only one WAL: that of the replica with the lowest id.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
         for (id, process) in world.hosts.processes() {
             world.check_interrupt()?;
-            // The nodes come in order of their ids, so a lower one has already added the value.
+            // The nodes come in order of their ids, so those with lower ids are done.
             let is_known = |key: &Key, version: Version| {
                 co_replicas(world, id, key)
                     .any(|other| other < id && has_plain_value(world, other, key, version))
@@ -55,22 +67,25 @@ impl Checkers {
     pub(super) fn on_version(
         &mut self,
         world: &World,
-        node: NodeId,
+        coordinator: NodeId,
         id: OperationId,
         key: &Key,
         entry: &Entry,
         replicas: NodeList,
     ) {
-        // A clear that follows a skew has a version in the future, and so have the writes after it,
-        // even once the cluster is reopened.
+        // If a clock ran ahead before `clear --data`, the version of the clear may lie in the
+        // future. Later writes must be above it, so their versions run ahead too, even after the
+        // cluster is reopened. Note when that ends.
         let clear_time = world.topology.record().cleared_before.time;
         if clear_time > world.now {
             self.clear_effects_end = clear_time + MAX_AHEAD;
         }
 
-        // The history trusts the node only for the version, and takes the value from the client.
-        // An update is the exception: its value depends on the old one, so KV-14 checks it.
-        let client = if entry.lineage.is_none() { world.clients.open.get(&id) } else { None };
+        // Take the value from the client's request, so that a coordinator which alters it is
+        // caught. The value of an update depends on the old one, so only the coordinator knows it.
+        // The linearizability check (KV-14) covers that value.
+        let is_update = entry.lineage.is_some();
+        let client = if is_update { None } else { world.clients.open.get(&id) };
         let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
@@ -80,9 +95,8 @@ impl Checkers {
         };
         self.acks.on_write(key, &Entry { value, expires, ..entry.clone() });
 
-        // If a write gets another version, it keeps the start that was noted with its first one.
         if id != OperationId::BACKGROUND {
-            self.on_write_start(world, node, id, key, replicas);
+            self.on_write_start(world, coordinator, id, key, replicas);
         }
     }
 
@@ -93,35 +107,36 @@ impl Checkers {
         }
     }
 
-    /// Notes the state of a key at the start of a write that `node` coordinates, unless that start
-    /// is known.
+    /// Notes the state of a key at the start of a write. Only the first call for a write counts, so
+    /// a write that is retried with a higher version keeps its start.
     pub(super) fn on_write_start(
         &mut self,
         world: &World,
-        node: NodeId,
+        coordinator: NodeId,
         id: OperationId,
         key: &Key,
         replicas: NodeList,
     ) {
-        let Some(notes) = self.processes.get_mut(&node) else { return };
-        let holds = |node, version| world.hosts.version_at(node, key) >= Some(version);
+        let Some(notes) = self.processes.get_mut(&coordinator) else { return };
+        let holds =
+            |node, version| world.hosts.version_at(node, key).is_some_and(|held| held >= version);
         notes
             .write_starts
             .entry(id)
             .or_insert_with(|| Box::new(self.acks.start_write(key, replicas, world.now, holds)));
     }
 
-    /// Notes a late confirmation of a write, just before its receiver handles it.
+    /// Notes a replica's confirmation of a write that the coordinator has already answered. Call it
+    /// before the coordinator handles the message.
     pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
         let Envelope { from, to, request_id, .. } = *envelope;
         let Body::Answer(Ok(Reply::Stored { .. })) = envelope.body else { return };
         let Some(process) = world.hosts.process(to) else { return };
+        // Ignore a reply to a request that the coordinator sent before it restarted.
         if process.is_late(request_id) {
             return;
         }
 
-        // The write was recorded when its client got the answer, so a later confirmation is added
-        // here.
         if let Some((key, version)) = answered_write(&process.node, from, request_id)
             && world.keeps_confirmed(from, key)
         {
@@ -129,7 +144,7 @@ impl Checkers {
         }
     }
 
-    /// Checks and records the outcome of an operation.
+    /// Checks and records the outcome of an operation that `node` has coordinated.
     pub(super) fn on_decided(
         &mut self,
         world: &World,
@@ -154,7 +169,8 @@ impl Checkers {
         }
         self.record_write(world, node, answer);
 
-        // An entry whose id is below its version is an old value that was stored again.
+        // An update that changes nothing stores the old value again under a new version. The
+        // entry's id then remains the version of the write that the value came from.
         if let Ok(Outcome::Stored { .. } | Outcome::Found { .. }) = answer.outcome
             && let Some(entry) = &answer.written
             && entry.id() < entry.version
@@ -167,7 +183,8 @@ impl Checkers {
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
         self.check_not_hidden(world, node, answer, client.started);
 
-        // A failed condition returns the value, so it counts as a read.
+        // Check the read, if there was one. A conditional write whose condition has failed returns
+        // the current value, so it counts as a read.
         if let Ok(Outcome::Stored { .. }) = answer.outcome
             && let Some(Effect::Unchanged(_)) = answer.effect
         {
@@ -188,7 +205,8 @@ impl Checkers {
         world.faults.clocks_right_since().max(self.clear_effects_end)
     }
 
-    /// Enters an acknowledged or indeterminate write in the ack history.
+    /// Enters an acknowledged or indeterminate write in the ack history. Reports a violation
+    /// (KV-10) if an earlier write has a higher version although no clock skew explains it.
     fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
         let Some(notes) = self.processes.get_mut(&node) else { return };
         let Some(start) = notes.write_starts.remove(&answer.operation) else { return };
@@ -223,8 +241,8 @@ impl Checkers {
     }
 }
 
-/// Returns the write that `replica` confirms by its reply to `request_id`, if `coordinator` has
-/// already answered the client or has sent the write as a hint.
+/// Returns the key and version that `replica` confirms by its reply to `request_id`. Returns `None`
+/// unless `coordinator` has already answered the client, or keeps the write as a hint.
 fn answered_write(
     coordinator: &Node,
     replica: NodeId,
@@ -250,16 +268,19 @@ fn co_replicas(world: &World, node: NodeId, key: &Key) -> impl Iterator<Item = N
     nodes.iter().copied().filter(move |other| *other != node)
 }
 
+/// Returns true if `node` holds `key` at `version`, with a value that a plain put wrote.
 fn has_plain_value(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
     world.hosts.store(node).is_some_and(|store| store.has_plain_value(key, version))
 }
 
+/// Describes the write of `entry`, which `answer` acknowledges now.
 fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrite {
-    // A node that confirmed as a future owner drops its copy if that ring change has aborted.
+    // During a ring change, the key's future owners confirm too. They do not count if the change
+    // has aborted since, because they then drop their copies.
     let holds = |node: &NodeId| world.keeps_confirmed(*node, &answer.key);
     let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
     let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
-    // The time in its version may be that of a wrong clock.
+    // Use the true time, because the time in the version may come from a skewed clock.
     write.acknowledged = world.now;
     write.guarantee = Some((answer.planned.epoch, answer.level));
     write

@@ -1,8 +1,11 @@
 //! Reads what a node would find on its disk after a power loss.
 //!
-//! Opening a disk image is slow, so it is done only when a node claims something not yet seen on
-//! its disk. An image that cannot be opened is left to the check that a table matches its WAL
-//! (WAL-3).
+//! A node must make its *promises* (term, vote and accepted topology) and its gossip incarnation
+//! durable before it announces them. The checkers use this module to verify that.
+//!
+//! `after_power_loss` opens a store on an image of the disk, which is slow. So callers first try
+//! the cheap `is_synced`. If an image cannot be opened, the result is `None`: reporting a corrupt
+//! WAL is left to another check (WAL-3).
 
 use std::sync::Arc;
 
@@ -13,8 +16,8 @@ use kvsim_core::types::NodeId;
 use super::rules::election::VoterPromises;
 use crate::cluster::world::World;
 
-/// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which
-/// counts too.
+/// Returns the incarnation on a node's disk. A node with a full disk is allowed to gossip an
+/// incarnation that it could not write, so for that node the one in memory counts too.
 pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Option<u64> {
     let durable_incarnation = match world.hosts.store(node) {
         // If the last incarnation is synced, no image has to be opened.
@@ -24,7 +27,8 @@ pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Op
 
     let is_full = world.hosts.get(node).is_some_and(|host| host.full_disk().is_some());
     if is_full && let Some(agent) = world.hosts.agent(node) {
-        return durable_incarnation.max(Some(agent.membership().incarnation()));
+        let in_memory = agent.membership().incarnation();
+        return Some(in_memory.max(durable_incarnation.unwrap_or(0)));
     }
     durable_incarnation
 }
@@ -37,13 +41,15 @@ pub(in crate::cluster) fn after_power_loss(
 ) -> Option<(Store, VoterPromises, u64)> {
     let (store, state) =
         world.dir.after_power_loss(&world.hosts.get(node)?.name, world.store_options())?;
-    // A ballot that does not decode is a lost vote, to the node as well, so the disk backs no
-    // promise. The checks then report any vote that the node sends; `None` would skip them.
+    // `ballot` is the encoded election state. If it does not decode, the node would treat its vote
+    // as lost. Return empty promises then, so that the checks report any vote that the node sends.
+    // Returning `None` would skip those checks.
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }
 
-/// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
+/// Returns true if a node's log is synced up to `end`: a file, and an offset in it. Returns false
+/// if there is no `end`.
 pub(in crate::cluster) fn is_synced(
     world: &World,
     node: NodeId,
@@ -51,11 +57,11 @@ pub(in crate::cluster) fn is_synced(
 ) -> bool {
     let Some(host) = world.hosts.get(node) else { return false };
     let Some((file, offset)) = end else { return false };
-    world.dir.synced(&host.name, &file) >= Some(offset)
+    world.dir.synced(&host.name, &file).is_some_and(|synced| synced >= offset)
 }
 
 /// Returns the promises that a store has handed to the operating system; `None` while newer ones
-/// are staged.
+/// are still in the WAL's buffer.
 pub fn written_promises(store: &Store) -> Option<VoterPromises> {
     let Ok(Some(ballot)) = store.written_ballot() else { return None };
     decode_promises(&ballot)

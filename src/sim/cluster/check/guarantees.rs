@@ -1,5 +1,10 @@
 //! Checks the guarantees of each reply: a read is not stale (KV-3), a write is not hidden (KV-10),
 //! and neither is late (KV-11).
+//!
+//! The first two compare an operation with its [*bound*](super::rules::values): the newest version
+//! of its key that was acknowledged at a majority level before the operation began. A read must
+//! find at least its bound, and a write must get a version above it. Some faults excuse a failure
+//! to do so, and the [`AckHistory`] knows which data they have destroyed.
 
 use kvsim_core::node::ClientAnswer;
 use kvsim_core::protocol::envelope::OperationId;
@@ -24,16 +29,16 @@ impl Checkers {
         found: Option<Version>,
         has_held: HasHeld,
     ) {
-        let is_removed = self.is_quorum_being_removed(world, id, key, has_held);
-        let is_excused =
-            |bound| is_removed || may_be_missed(world, &self.acks, key, bound, found.is_some());
+        let is_losing_quorum = self.is_quorum_being_removed(world, id, key, has_held);
+        let is_excused = |bound| {
+            is_losing_quorum || may_be_missed(world, &self.acks, key, bound, found.is_some())
+        };
         let violation = self.values.on_found(id.0, key, node, found, is_excused);
         self.report(world, violation);
     }
 
-    /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The
-    /// history learns of that loss only when the change ends, which is some time after its last
-    /// commit.
+    /// Returns true if a forced removal is taking a quorum of the copies of a read's bound. The ack
+    /// history cannot excuse such a read, because it learns of the loss only when the removal ends.
     fn is_quorum_being_removed(
         &self,
         world: &World,
@@ -41,6 +46,8 @@ impl Checkers {
         key: &Key,
         has_held: HasHeld,
     ) -> bool {
+        // The topology lists the nodes as dead until the removal's last commit. From then until the
+        // removal ends, they are in `removed_by_force`.
         let dead = &world.topology.record().dead;
         if dead.is_empty() && self.removed_by_force.is_empty() {
             return false;
@@ -68,22 +75,25 @@ impl Checkers {
         started: Time,
     ) {
         let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
-        let Some(earlier) = self.values.settled_before(answer.operation.0) else { return };
-        if earlier <= version {
+        let Some(bound) = self.values.settled_before(answer.operation.0) else { return };
+        if bound <= version {
             return;
         }
 
-        // An earlier write has a higher version, and so hides this one. That is a violation only if
-        // the replicas knew that version and could tell that it was from the future. If a clock was
-        // set back meanwhile, they may have answered while it still looked current.
+        // An earlier write has the higher version `bound`, and so hides this write. The nodes
+        // should have noticed and retried above it, but only if two conditions hold.
+        //
+        // First, they could tell that `bound` is from the future. If a clock was set back during
+        // this write, they may have answered while `bound` still looked current.
         let is_future =
-            is_from_future(earlier, world.now_at(node)) && world.faults.clock_set_back < started;
-        let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
+            is_from_future(bound, world.now_at(node)) && world.faults.clock_set_back < started;
+        // Second, they still had `bound`: the ack history expects it, and no node may have lost it.
+        let is_expected = self.acks.newest(&answer.key).is_some_and(|write| write.version >= bound);
         let may_have_lost =
-            |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
-        if is_future && is_kept && !world.hosts.names().keys().any(may_have_lost) {
+            |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, bound);
+        if is_future && is_expected && !world.hosts.names().keys().any(may_have_lost) {
             let subject = format!("acknowledges a write of {}", shown(&answer.key));
-            let expected = format!("one above the future-dated {earlier}, which hides it");
+            let expected = format!("one above the future-dated {bound}, which hides it");
             let found = format!("version {version}");
             let violation = Violation::new(Invariant::Kv10, subject, found, expected);
             self.report(world, [violation.by(&[node])]);
@@ -100,29 +110,30 @@ impl Checkers {
     }
 }
 
-/// Returns true if a read may miss the acknowledged `version` of `key`. `has_found_entry` is true
-/// if the read has found an older entry.
+/// Returns true if a read of `key` may miss its `bound`. `has_found_entry` is true if the read has
+/// found an older entry instead.
 fn may_be_missed(
     world: &World,
     acks: &AckHistory,
     key: &Key,
-    version: Version,
+    bound: Version,
     has_found_entry: bool,
 ) -> bool {
-    // The history forgets a write that has left with its nodes. If that write was from the future,
-    // the next one has a lower version.
+    // The ack history forgets a write whose nodes were removed with their data. The key then has no
+    // acknowledged write, or, if the forgotten one was from the future, a later and lower one.
     let Some(history) = acks.get(key) else { return true };
     let Some(newest) = &history.acked else { return true };
-    if version > newest.version {
+    if bound > newest.version {
         return true;
     }
 
-    // Otherwise the version must have been cleared, deleted, or taken by too many power losses.
+    // Otherwise the bound must have been removed by `clear --data`, deleted, or taken by too many
+    // power losses. A delete explains only a read that finds nothing, not an older entry.
     let now = world.latest_clock();
-    let is_cleared = version <= world.topology.record().cleared_before;
-    let may_be_deleted = !has_found_entry
-        && (history.may_be_gone(now) || history.may_be_deleted_since(version, now));
-    is_cleared || may_be_deleted || acks.has_lost_majority(key, newest, version)
+    let is_cleared = bound <= world.topology.record().cleared_before;
+    let may_be_deleted =
+        !has_found_entry && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now));
+    is_cleared || may_be_deleted || acks.has_lost_majority(key, newest, bound)
 }
 
 #[cfg(test)]

@@ -1,6 +1,18 @@
 //! Records the data that nodes lose to faults and ring changes, so that the checks do not expect
 //! it.
 //!
+//! | event | effect on `acks`, the history of acknowledged writes |
+//! |---|---|
+//! | a node loses power, or its disk is rolled back | a snapshot of its versions is saved |
+//! | that node restarts | the versions that it lacks since the snapshot are recorded as lost |
+//! | a ring change ends | the nodes that drop a key are no longer expected to have it |
+//! | nodes are removed by force | the writes that only they had are no longer expected |
+//!
+//! An acknowledged write whose last copy is gone is counted as a lost write.
+//!
+//! A disk can also take a node's *incarnation* with it, the number that orders the gossip about
+//! that node. Other nodes may still remember the number, so it is saved for the membership check.
+//!
 //! Caveat: the effect of a power loss is known only when the node restarts. Until then its copies
 //! are not checked.
 
@@ -21,7 +33,7 @@ use crate::cluster::world::World;
 use crate::cluster::world::observation::Crash;
 
 impl Checkers {
-    /// Notes what a node holds, if its disk is about to lose some of it.
+    /// Saves a snapshot of a node's versions, unless the crash leaves its files as they are.
     pub(super) fn before_crash(&mut self, world: &World, node: NodeId, crash: Crash) {
         if crash != Crash::Kill {
             let topology = Arc::clone(&world.topology);
@@ -30,7 +42,8 @@ impl Checkers {
         }
     }
 
-    /// Notes what a restarted node has lost to a power loss or a corrupt disk.
+    /// Notes what a restarted node has lost to a power loss or a corrupt disk. `is_unaware` is true
+    /// if the node has not noticed the corruption.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
         let Some(snapshot) = self.acks.crash_snapshots.remove(&node) else { return };
 
@@ -44,7 +57,7 @@ impl Checkers {
             self.acks.on_power_loss(key, loss);
         }
 
-        // An acknowledged write that has lost a copy may have lost its last one.
+        // Check whether the acknowledged writes that have lost a copy have any left.
         let mut keys = Vec::new();
         for (key, write) in self.acks.acked() {
             if self.acks.losses(key, write.version).next().is_some() {
@@ -54,7 +67,8 @@ impl Checkers {
         self.count_lost_writes(world, keys, &[], Destruction::Disk);
     }
 
-    /// Counts the acknowledged writes of `keys` that are on no node, or only on `leaving` ones.
+    /// Counts the acknowledged writes of `keys` as lost if they are on no node, or only on
+    /// `leaving` nodes.
     fn count_lost_writes(
         &mut self,
         world: &World,
@@ -62,26 +76,31 @@ impl Checkers {
         leaving: &[NodeId],
         cause: Destruction,
     ) {
+        // A node is unreadable if it is down, or its WAL has failed.
         let staying_nodes = world.hosts.ids().filter(|node| !leaving.contains(node));
         let (readable_nodes, unreadable_nodes): (Vec<NodeId>, Vec<NodeId>) =
             staying_nodes.partition(|node| world.hosts.is_readable(**node));
         let now = world.latest_clock();
 
-        // Find the keys whose write is on no readable node, and the newest version that is left.
+        // Find the keys whose newest acknowledged write is on no readable node. Map each to the
+        // newest version that survives, if any.
         let mut surviving = BTreeMap::new();
         for key in keys {
             let Some(write) = self.acks.newest(&key) else { continue };
             let newest_copy =
                 readable_nodes.iter().filter_map(|node| world.hosts.version_at(*node, &key)).max();
+            let is_missing = newest_copy.is_none_or(|version| version < write.version);
+
+            // A delete or an expired value is not lost if a node has purged its tombstone.
             let has_purged = |node: &NodeId| knows_deleted(world, *node, &key, write.version);
             let is_purged = write.is_gone(now) && readable_nodes.iter().any(has_purged);
-            if newest_copy < Some(write.version) && !is_purged {
+            if is_missing && !is_purged {
                 surviving.insert(key, newest_copy);
             }
         }
 
-        // The other nodes may still have those writes on disk. Reading it is slow, and rarely
-        // needed.
+        // The unreadable nodes may still have those writes on disk. Recovering a disk is slow, so
+        // do it only if a write is missing.
         if surviving.is_empty() {
             return;
         }
@@ -95,8 +114,9 @@ impl Checkers {
         self.acks.count_destroyed(&surviving, cause, now);
     }
 
-    /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that
-    /// is the floor.
+    /// Returns the version of each key on a running node. If a key may have been deleted and the
+    /// node has no entry for it, the node's *floor* stands in for the tombstone: all versions up to
+    /// the floor count as deleted there.
     fn versions_and_floors_at(&self, world: &World, id: NodeId) -> BTreeMap<Key, Version> {
         let Some(store) = world.hosts.store(id) else { return BTreeMap::new() };
 
@@ -112,6 +132,7 @@ impl Checkers {
         versions
     }
 
+    /// Saves the incarnation of a process that ends while its disk is full.
     pub(super) fn before_process_end(&mut self, world: &World, node: NodeId) {
         if world.hosts.get(node).is_some_and(|host| host.full_disk().is_some()) {
             // Its incarnation is not durable, so the next process may gossip the same one.
@@ -119,10 +140,12 @@ impl Checkers {
         }
     }
 
+    /// Forgets the snapshot of a node whose files are about to be removed.
     pub(super) fn before_removal(&mut self, world: &World, node: NodeId) {
         self.acks.crash_snapshots.remove(&node);
         if node >= world.topology.record().next_node {
-            // It never became a member, so the next joiner gets its id.
+            // The node never became a member, so the next joiner reuses its id. Other nodes may
+            // still remember its incarnation under that id.
             self.keep_incarnation(world, node);
         }
     }
@@ -136,7 +159,8 @@ impl Checkers {
 
     /// Notes the copies that nodes drop because the topology `before` has been replaced.
     pub(super) fn on_topology_changed(&mut self, world: &World, before: &Topology) {
-        // A clearing takes effect even if the operator was told that it failed.
+        // Take each `clear` from the topology, because it takes effect even if the operator was
+        // told that it failed.
         self.acks.on_cleared(world.topology.record().cleared_before);
         if world.topology.nodes().is_empty() {
             self.acks.on_emptied(world.latest_clock());
@@ -149,7 +173,8 @@ impl Checkers {
             return;
         }
         if last_stage == Stage::Retiring {
-            // The change is complete, so the former owners drop their copies.
+            // `Retiring` is the final stage, so the change is complete, and the former owners drop
+            // their copies.
             self.removed_by_force.clone_from(&before.record().dead);
             self.acks.on_moved(|key| {
                 let RangeMove { old, new, .. } = move_of(before, key)?;
@@ -164,8 +189,8 @@ impl Checkers {
         }
     }
 
-    /// Writes off the data of forcibly removed nodes. Returns the keys whose newest version is
-    /// lost, sorted.
+    /// Stops expecting the writes that only the forcibly removed `nodes` had. Returns the keys
+    /// whose newest version is lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
 
@@ -182,30 +207,34 @@ impl Checkers {
             }
         }
 
-        // Count the acknowledged writes that are not among them as anomalies.
-        let missing_writes =
-            self.acks.acked().filter(|(key, write)| remaining.get(key) < Some(&write.version));
+        // An acknowledged write is lost if those nodes have only older versions, or none.
+        let missing_writes = self
+            .acks
+            .acked()
+            .filter(|(key, write)| remaining.get(key).is_none_or(|newest| *newest < write.version));
         let keys = missing_writes.map(|(key, _)| key.clone()).collect();
         self.count_lost_writes(world, keys, nodes, Destruction::ForcedRemoval);
 
-        // Stop expecting them.
+        // Remove the lost writes from the ack history.
         let mut lost_keys = Vec::new();
         for &node in nodes {
-            lost_keys.extend(self.acks.destroyed(node, &remaining, world.now));
+            lost_keys.extend(self.acks.on_removed(node, &remaining, world.now));
         }
         lost_keys.sort_unstable();
         self.forget_lost_writes();
         lost_keys
     }
 
-    /// Returns the versions on the disk of a node that is down, and the writes that it confirmed
-    /// before a power loss. Its restart accounts for those writes.
+    /// Returns the versions that a node would recover from its disk.
+    ///
+    /// If the node has lost power, the writes that it had confirmed are included even if the disk
+    /// lacks them. [`Checkers::account_for_losses`] records their loss when the node restarts.
     fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
         let store = world.dir.after_restart(&world.hosts.name(node), world.store_options());
-        let mut versions = match store {
-            Some(store) => store.versions(&[TokenRange::ALL], None, usize::MAX).0,
-            None => Vec::new(),
-        };
+        let mut versions = Vec::new();
+        if let Some(store) = store {
+            (versions, _) = store.versions(&[TokenRange::ALL], None, usize::MAX);
+        }
 
         if let Some(snapshot) = self.acks.crash_snapshots.get(&node) {
             for (key, version) in &snapshot.versions {

@@ -1,4 +1,12 @@
-//! Routes each observation to the checks that need it.
+//! Routes each [`Observation`] of the simulated world to the checks that need it. Most handlers are
+//! in the [sibling modules](super). Codes such as STAT-1 name an [`Invariant`].
+//!
+//! This module also counts the values that each node reads for clients, independently of the node's
+//! own counter (STAT-1). A read is counted in three steps, within one event of the simulation:
+//!
+//! 1. `Receiving`: a node gets a client's get, and is noted as the `reader`.
+//! 2. `Sent`: if the node refuses the get, it has read nothing, and the note is removed.
+//! 3. `Played`: the event is over, and the `reader`, if still noted, has read one value.
 
 use std::collections::BTreeMap;
 
@@ -17,22 +25,23 @@ use crate::cluster::world::observation::{LossCause, Observation};
 /// The checkers' notes about a running node. They end with its process.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct ProcessNotes {
-    /// The state of the ack history at the start of each write that the node coordinates.
+    /// For each write that the node coordinates, the earlier writes of its key when it started.
     pub write_starts: BTreeMap<OperationId, Box<WriteStart>>,
     /// The value reads served. Must match the store's own counter (STAT-1).
     pub values_read: u64,
-    /// The corrupt messages received. Must match the number that the agent dropped (MEM-5).
+    /// The corrupt gossip messages received. Must match the number that the node dropped (MEM-5).
     pub corrupt_messages: u64,
 }
 
 impl Checkers {
+    /// Passes one observation on to its handler. Observations that no check needs are ignored.
     #[inline(always)]
     pub fn observe(&mut self, world: &World, observation: Observation, has_held: HasHeld) {
         match observation {
             Observation::Played => self.on_played(),
 
-            // A refused get has read no value, so it is not counted. A get that the disk has failed
-            // is the exception, because the store has counted it.
+            // Messages. A refused get is not counted as a read, unless the refusal is `Stopped`:
+            // then the disk has failed the read, which the store has already counted.
             Observation::Sent { envelope, .. } => {
                 if let Body::Answer(Err(refusal)) = &envelope.body
                     && !matches!(refusal, Refusal::Stopped)
@@ -40,6 +49,7 @@ impl Checkers {
                     self.reader = None;
                 }
             }
+            // A duplicated put may take effect even if its client is told that it failed.
             Observation::Duplicated(envelope) => {
                 if let Body::Request(Request::Put { entry, .. }) = &envelope.body {
                     self.values.duplicated.insert(entry.version);
@@ -48,9 +58,12 @@ impl Checkers {
             Observation::Lost { envelope, cause: LossCause::TooLong, .. } => {
                 self.on_too_long(world, envelope)
             }
+            // A node ignores the content of an untrusted message, so the checks do too.
             Observation::Receiving { envelope, is_damaged, is_trusted: true, .. } => {
                 self.on_receiving(world, envelope, is_damaged)
             }
+
+            // Writes: a coordinator has chosen a version, or applied a transaction's value.
             Observation::Reported {
                 node,
                 event: NodeEvent::Versioned { operation, key, entry, replicas },
@@ -59,6 +72,7 @@ impl Checkers {
                 self.on_applied(world, answer)
             }
 
+            // A client's operation: it is sent, the coordinator decides, the client gets the reply.
             Observation::Requested { id, client } => self.on_requested(world, id, client),
             Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
             Observation::Answered { id, client, .. } => {
@@ -66,6 +80,7 @@ impl Checkers {
                 self.on_answered(world, id, client);
             }
 
+            // Nodes start, stop and lose data. The checks save what they need before it is gone.
             Observation::HostRemoving(node) => self.before_removal(world, node),
             Observation::ProcessStarted { node, .. } => {
                 self.processes.insert(node, ProcessNotes::default());
@@ -78,6 +93,7 @@ impl Checkers {
             Observation::Crashing { node, crash } => self.before_crash(world, node, crash),
             Observation::Damaging(node) => self.keep_incarnation(world, node),
 
+            // Ring changes and repairs.
             Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
             Observation::ChangeEnded {
                 origin,
@@ -96,6 +112,7 @@ impl Checkers {
         }
     }
 
+    /// Notes the writes that have ended when an operation starts, to check its result against them.
     fn on_requested(&mut self, world: &World, id: OperationId, client: &PendingClient) {
         let request = &client.request;
         self.values.on_request(id.0, &request.key, request.level);
@@ -103,8 +120,8 @@ impl Checkers {
             self.acks.start_read(id, &request.key);
         }
 
-        // An update gets its version only after a round trip, in which later writes may have ended.
-        // So its start is noted now.
+        // The start of a put is noted when it gets its version. A read-modify-write gets its
+        // version only after a round trip, in which later writes may end, so note its start now.
         if let ClientOp::Change { .. } = request.op {
             let replicas = world.topology.replicas(request.key.token()).as_slice();
             let replicas = replicas.iter().copied().collect();
@@ -121,17 +138,22 @@ impl Checkers {
         }
     }
 
+    /// Notes a message that a node is about to handle.
     fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
         match &envelope.body {
+            // A write or a hint. A read repair is left out: it only spreads a version that some
+            // replica already holds.
             Body::Request(Request::Put { key, entry, origin, .. })
                 if *origin != Origin::ReadRepair =>
             {
                 self.acks.anomalies.on_put(key, entry.version);
                 self.last_puts.on_put(key, world.now)
             }
+            // A prepare writes too: to the hidden key that holds the key's Paxos ballot.
             Body::Request(Request::Prepare { key, .. }) => {
                 self.last_puts.on_put(&key.ballot(), world.now)
             }
+            // The store counts only these gets, which come from clients, as reads.
             Body::Request(Request::Get { cache: CacheMode::Fill, .. }) => {
                 self.reader = Some(envelope.to)
             }
@@ -145,7 +167,8 @@ impl Checkers {
         }
     }
 
-    /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
+    /// Reports a message that exceeds the size limit of a network frame. Its sender would repeat it
+    /// for ever, so the cluster could not recover without an operator (AV-2).
     fn on_too_long(&mut self, world: &World, envelope: &Envelope) {
         let subject = format!("sends '{}'", envelope.name());
         let bytes = envelope.body.data_bytes();

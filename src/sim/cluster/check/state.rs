@@ -1,4 +1,4 @@
-//! Checks every invariant against the current state.
+//! Checks every invariant against the current state. Ids such as WAL-3 name an [`Invariant`].
 //!
 //! The checks compare the nodes with naive reference implementations and with the history of
 //! acknowledged writes. They have no side effects, so runs stay deterministic (DET-1). The report
@@ -32,7 +32,7 @@ impl CheckReport {
     ) {
         self.checked.push((check, count));
 
-        // List the first violations. One more stands for all the rest, and gives their number.
+        // List only the first violations in full. The next one also says how many others follow.
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
         if let Some(next) = violations.next() {
@@ -60,9 +60,9 @@ impl CheckReport {
 pub(in crate::cluster) struct StateCheck<'a> {
     pub world: &'a World,
     pub checkers: &'a mut Checkers,
-    /// True if an outside observer checks every event.
+    /// True if a test's observer checks every event, and so covers [`NEED_EVERY_EVENT`].
     pub is_observed: bool,
-    /// The stage and the percent done of the change in progress.
+    /// The ring change in progress: its stage, if it is in one, and the percent done.
     pub ring_change: Option<(Option<Stage>, u8)>,
     /// The hint counts of all processes, from the metrics.
     pub hints: HintCounts,
@@ -70,14 +70,15 @@ pub(in crate::cluster) struct StateCheck<'a> {
     pub operations: [u64; 3],
 }
 
-/// Begins a long step of a check. Returns `None` if the check is to stop.
+/// Reports progress before a long step of a check. Returns `None` if the check is to stop, so
+/// callers write `next_step()?`.
 type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
 
 impl StateCheck<'_> {
     /// Runs all checks. Calls `should_continue` with the percent done before each long step, and
     /// stops with `None` if it returns false.
     pub fn run(mut self, should_continue: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
-        // Each log is read twice, and a last step compares the copies.
+        // `check_stores` and `check_copies` each read every log. A last step compares the copies.
         let steps = 2 * self.world.hosts.processes().count() + 1;
         let mut done = 0;
         let next_step = &mut || {
@@ -209,7 +210,8 @@ impl StateCheck<'_> {
         ]
     }
 
-    /// Every request that reached a busy node has left its queue, or is still in it.
+    /// Every request that reached a busy node has left its queue, or is still in it. `copies` are
+    /// re-sends that were dropped because the node already had the request.
     fn queue_equation(&self) -> Equation {
         let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } =
             self.world.queue_counts();
@@ -258,7 +260,7 @@ impl StateCheck<'_> {
                 source: "hits + misses",
             });
 
-            // A failed log counts reads that it does not serve.
+            // Skip a node whose log has failed, because its store counts reads that are not served.
             if self.world.hosts.is_readable(id) {
                 store_reads += stats.reads;
                 if let Some(notes) = self.checkers.processes.get(&id) {
@@ -385,7 +387,8 @@ const NEED_EVERY_EVENT: [(&str, &str); 13] = [
     ("RING, MOVE, ELECT, MEM", "these invariants also hold between checks"),
 ];
 
-/// Invariants whose check would change the cluster, or needs the histories of clients.
+/// Invariants whose check would change the cluster, or needs the histories of clients. Only a
+/// *campaign*, the randomized test in `tests/campaign`, checks them.
 const NEED_A_CAMPAIGN: [(&str, &str); 6] = [
     ("KV-5", "quorum reads and writes are linearizable"),
     ("KV-14", "updates are linearizable too"),

@@ -1,5 +1,9 @@
 //! The ground truth for election and membership checks. Given the faults so far, it says what nodes
 //! must know by now: which members are up or down, and whether there is a leader.
+//!
+//! Nodes learn by gossip and timeouts, so a check applies only once a time *bound* has passed
+//! without relevant faults. The *observer* is the node whose view is checked. Ids such as MEM-1
+//! name the invariants in [`rules`](super::rules).
 
 use kvsim_core::protocol::agent::{Agent, AgentOptions};
 use kvsim_core::protocol::election::ELECTION_BOUND;
@@ -12,16 +16,16 @@ use super::rules::membership::MemberBelief;
 use crate::api::latency::Latency;
 use crate::cluster::world::World;
 
-/// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to
-/// refute any death.
+/// Returns true if `observer` must not believe `node` dead (MEM-2): both have been up and reachable
+/// for long enough that `node` has refuted any suspicion.
 pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
     let Some(network_sound_since) = world.network_sound_since() else { return false };
     let bound = belief_bound(world);
     world.has_passed(network_sound_since, bound)
         && is_healthy_for(world, observer, bound)
         && is_healthy_for(world, node, bound)
-        // A node that is out of the ring gets no gossip. Without a leader to end its change, it
-        // keeps running.
+        // A node whose join has aborted keeps running until a leader ends that change. It is out of
+        // the ring and gets no gossip, so its view may be outdated.
         && !is_removed(&world.topology, observer)
 }
 
@@ -33,8 +37,8 @@ fn is_healthy_for(world: &World, node: NodeId, bound: Duration) -> bool {
         && world.faults.is_unimpaired(node)
 }
 
-/// MEM-1: returns true if `node` has been down, without other faults, for long enough that
-/// `observer` must know.
+/// Returns true if `observer` must know that `node` is down (MEM-1): it has been down for long
+/// enough, without other faults.
 pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId) -> bool {
     let is_down = world.hosts.get(node).is_some_and(|host| host.process.is_none());
     if !is_down {
@@ -45,7 +49,7 @@ pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId)
     gets_gossip && is_calm_for(world, belief_bound(world))
 }
 
-/// ELECT-3: returns the voters if they must have a leader by now, or else an empty slice.
+/// Returns the voters if they must have a leader by now (ELECT-3), or else an empty slice.
 ///
 /// An election needs a period without faults, and a majority of every set of voters that may have a
 /// say in it.
@@ -62,8 +66,8 @@ pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
         committed_epoch = committed_epoch.max(agent.election().committed().epoch());
     }
 
-    // A node that has accepted a later proposal needs majorities of both its new and its former
-    // voters.
+    // A node may have accepted a later topology, with other voters. To be elected, it then needs a
+    // majority of both the new and the former voters.
     for (_, agent) in world.hosts.agents() {
         let Some(proposal) = &agent.election().hard_state().accepted else { continue };
         if proposal.topology.epoch() <= committed_epoch {
@@ -90,8 +94,8 @@ fn can_elect(world: &World, voters: &[NodeId]) -> bool {
     world.missing_voters_among(voters).is_empty() && !voters.iter().any(lacks_topology)
 }
 
-/// Returns true if nothing was lost, delayed, started or stopped for the time `bound`. The bounds
-/// hold only for default timings.
+/// Returns true if no message was lost or delayed, and no node started or stopped, for the time
+/// `bound`. Always false with timings other than the default, for which the bounds do not hold.
 fn is_calm_for(world: &World, bound: Duration) -> bool {
     // This runs after most events, so the conditions that are cheap and often false come first.
     let Some(since) = world.network_sound_since() else { return false };
@@ -102,10 +106,10 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
     }
 
     let World { config, test_options, .. } = world;
-    let is_default = config.latency == Latency::NETWORK
+    let has_default_timings = config.latency == Latency::NETWORK
         && test_options.agents.is_default()
         && !test_options.rare_branches;
-    is_default && world.hosts.running().all(|(node, ..)| world.hosts.is_readable(node))
+    has_default_timings && world.hosts.running().all(|(node, ..)| world.hosts.is_readable(node))
 }
 
 /// Returns the time in which all views learn of a death, or of a return.
@@ -134,19 +138,19 @@ pub(super) fn knows_deleted(world: &World, node: NodeId, key: &Key, version: Ver
     replica.knows_deleted(key, version).is_some()
 }
 
-/// Returns the view of an agent, ordered by node.
+/// Returns what a node's agent believes about each member, ordered by member.
 pub fn believed(agent: &Agent, now: Time) -> Vec<MemberBelief> {
     let mut view = Vec::with_capacity(agent.adopted().record().members.len() + 1);
     for (node, incarnation, state) in agent.membership().states(now) {
         let is_dead = state == MemberState::Down;
-        let is_up = state <= MemberState::Suspect;
+        let is_up = matches!(state, MemberState::Up | MemberState::Suspect);
         view.push(MemberBelief { node, incarnation, is_dead, is_up });
     }
     view.sort_unstable_by_key(|belief| belief.node);
     view
 }
 
-/// Returns the promises that an agent has in its memory.
+/// Returns an agent's term, vote and accepted topology. They may not be on its disk yet.
 pub fn promises_in_memory(agent: &Agent) -> VoterPromises {
     let state = agent.election().hard_state();
     let accepted =

@@ -19,6 +19,7 @@ use crate::cluster::world::observation::Observation;
 /// The events so far.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct ActivityLog {
+    /// The nodes that were suspected, declared dead or found up again.
     beliefs: BTreeMap<Belief, Subjects>,
     elections: u64,
     /// The last winner of an election.
@@ -29,7 +30,8 @@ pub(in crate::cluster) struct ActivityLog {
     repairs: Tally,
 }
 
-/// For each node that a belief is about, its observers and the time at which each formed it.
+/// Maps each *subject* (the node that a belief is about) to its *observers* (the nodes that formed
+/// the belief), each with the time at which it did.
 type Subjects = BTreeMap<NodeId, BTreeMap<NodeId, Time>>;
 
 /// A number of events, the nodes that they concern, and the time of the last one.
@@ -84,7 +86,7 @@ impl ActivityLog {
             let kind = ActivityKind::Elected { leader, elections: self.elections };
             lines.push(Activity { at, kind });
         }
-        // A leader that only made way for its successor is not worth a line.
+        // Report that a leader stepped down only if no other has taken over.
         if let Some((at, leader)) = self.deposed
             && world.ready_leader().is_none()
             && self.elected.is_none_or(|(elected_at, _)| elected_at < at)
@@ -119,7 +121,8 @@ impl ActivityLog {
         };
         self.beliefs.entry(belief).or_default().entry(node).or_default().insert(observer, now);
 
-        // Only the last verdict of an observer is kept, so that the summary agrees with `members`.
+        // `Up` cancels the observer's earlier `Dead`, and the other beliefs cancel its earlier
+        // `Up`, so that the summary agrees with `members`.
         let overruled = if belief == Belief::Up { Belief::Dead } else { Belief::Up };
         if let Some(subjects) = self.beliefs.get_mut(&overruled)
             && let Some(observers) = subjects.get_mut(&node)
@@ -138,7 +141,7 @@ impl Tally {
 }
 
 /// Returns a line for each group of `subjects` that have the same observers, such as the two sides
-/// of a partition. More groups share one line.
+/// of a partition. If there are more than [`MAX_GROUPS`] groups, they all share one line.
 fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activity> {
     let mut groups: BTreeMap<BTreeSet<NodeId>, Vec<NodeId>> = BTreeMap::new();
     for (node, observers) in subjects.iter().filter(|(_, observers)| !observers.is_empty()) {
@@ -160,6 +163,7 @@ fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activit
 
     let mut lines = Vec::new();
     for (observers, nodes) in groups {
+        // Say "all" only if every other responsive node is an observer.
         let is_silent = |id: &NodeId| !observers.contains(id) && !nodes.contains(id);
         let has_silent_node = world.hosts.ids().any(|id| world.is_responsive(*id) && is_silent(id));
         let observers = if has_silent_node || observers.len() <= MAX_NAMED {
@@ -174,5 +178,5 @@ fn detections(world: &World, belief: Belief, subjects: &Subjects) -> Vec<Activit
 
 /// The maximum number of lines for one belief.
 const MAX_GROUPS: usize = 2;
-/// This many observers are named even if they are all that there are.
+/// Up to this many observers are named, even where the line could say "all".
 const MAX_NAMED: usize = 2;

@@ -1,4 +1,5 @@
-//! Message digests. They feed the event hash, so changing one changes the hash of every seed.
+//! Hashes messages for the *event hash*, the running hash of all events by which two runs are
+//! compared. Changing a digest here changes the event hash of every seed.
 
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::election::ElectionMessage;
@@ -7,10 +8,12 @@ use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::types::{Entry, Key, NodeId, RangeFloor, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Marks the number of a message that belongs to no client operation.
+/// The bit that is set in the [number](message_number) of a message that belongs to no client
+/// operation.
 pub(crate) const NO_OPERATION: u64 = 1 << 63;
 
-/// Returns the number that the trace shows for the message.
+/// Returns the number that the trace shows for the message: the id of its client operation, or else
+/// the id of its request, if any, with [`NO_OPERATION`] set.
 pub(crate) fn message_number(envelope: &Envelope) -> u64 {
     match envelope.request_id {
         RequestId::Task { operation, .. } => operation.0,
@@ -19,7 +22,7 @@ pub(crate) fn message_number(envelope: &Envelope) -> u64 {
     }
 }
 
-/// Returns a hash of a message's contents.
+/// Returns a hash of selected fields of a message.
 pub(crate) fn message_digest(envelope: &Envelope) -> u64 {
     let Digest(hash) = match &envelope.body {
         Body::Agent(AgentMessage::Gossip { bytes, leader }) => {
@@ -123,7 +126,8 @@ fn reply_digest(reply: &Reply) -> Digest {
     }
 }
 
-/// A running hash. Each method hashes more data, with the hash so far as the seed.
+/// A running hash. Each method hashes more data, with the hash so far as the seed. It starts from
+/// one number of the message, such as its epoch, or from 0.
 #[derive(Clone, Copy)]
 struct Digest(u64);
 

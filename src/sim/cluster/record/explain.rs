@@ -1,6 +1,8 @@
 //! Presents the trace for the `events`, `step` and `explain` commands.
 //!
 //! An event is shown as its node, a one-word kind and the details: `node3 suspect node1 phi 8.1`.
+//! The meaning of an event's `number` depends on its kind. For the events of a client operation it
+//! is the operation's id; `describe_number` lists the others.
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{NodeId, Time};
@@ -27,7 +29,7 @@ impl Trace {
         let placement = world.locate(key)?;
         let (coordinator, messages) = self.messages_of(world, id);
 
-        // The coordinator skips the replicas that it believes to be dead.
+        // Find the replicas that got no message because the coordinator believes them to be dead.
         let mut taken_for_dead = Vec::new();
         for name in &placement.replicas {
             if messages.iter().all(|message| message.to != *name)
@@ -67,6 +69,7 @@ impl Trace {
             if event.number == id.0
                 && let EventTopic::Phase(phase) = event.what
             {
+                // A phase event keeps its round trips in the `digest` field.
                 phases.push(TracedPhase { phase, started: event.at, round_trips: event.digest });
             }
         }
@@ -119,8 +122,8 @@ impl Trace {
                     messages.push(message(node, node, MessageEnd::Arrived(at)))
                 }
                 (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
-                    // The trace does not number messages, so this ends the oldest one in flight
-                    // that matches.
+                    // Here `node` is the receiver. The trace does not say which message this was,
+                    // so take the oldest one in flight that matches.
                     let from = world.hosts.name(peer);
                     let to = world.hosts.name(node);
                     let is_match = |sent: &TracedMessage| {
@@ -161,6 +164,8 @@ impl TracedMessage {
 fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) -> Option<String> {
     let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
     Some(match kind {
+        // A message of a ring change or a hint has its request's id, with the `NO_OPERATION` bit
+        // set. A message between agents has only that bit, and shows no number.
         Kind::Send
         | Kind::Deliver
         | Kind::Local
@@ -173,9 +178,11 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
             format!("#{}", number & !NO_OPERATION)
         }
         Kind::Start | Kind::Answer => format!("#{number}"),
+        // The number is 0 if the hint event names no operation.
         Kind::Hint if number > 0 => format!("#{number}"),
         Kind::Elect => format!("term {number}: becomes leader"),
         Kind::Depose => format!("term {number}: steps down"),
+        // The trace stores integers: phi in thousandths, and faults as `FaultUnit` says.
         Kind::Suspect => format!("phi {:.1}", number as f64 / 1_000.0),
         Kind::Refuted | Kind::Return => format!("incarnation {number}"),
         Kind::Raise => format!("its own incarnation to {number}"),
@@ -196,12 +203,13 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
 
 /// Describes an event as a line for `events` and `step`.
 pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
-    // A leader's task is about the peer, which then is the subject of the sentence.
-    let is_task = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
+    // In a change event the peer is the node that the change is about, so its name comes first.
+    // Only in a takeover does the peer come last, as in other events.
+    let is_peer_first = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
     let topic = event.what.name();
 
     let mut words = Vec::new();
-    if is_task && let Some(peer) = event.peer {
+    if is_peer_first && let Some(peer) = event.peer {
         words.push(world.hosts.name(peer));
     }
     if !topic.is_empty() {
@@ -210,7 +218,7 @@ pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> Eve
     if let Some(key) = &event.key {
         words.push(key.bytes().escape_ascii().to_string());
     }
-    if !is_task && let Some(peer) = event.peer {
+    if !is_peer_first && let Some(peer) = event.peer {
         words.push(describe_peer(event.kind, world.hosts.name(peer)));
     }
     words.extend(describe_number(event));

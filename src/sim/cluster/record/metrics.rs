@@ -23,6 +23,7 @@ use crate::cluster::world::observation::{Observation, Sink};
 /// Counts and latencies since the cluster was opened.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Metrics {
+    /// By coordinator and kind. The coordinator is `None` for refused operations.
     stats: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
     /// True if latencies are not recorded.
     pub(in crate::cluster) is_count_only: bool,
@@ -54,7 +55,7 @@ impl Sink for Metrics {
             Observation::Receiving { envelope, is_trusted: true, .. } => {
                 self.count_answer(world, envelope)
             }
-            // The metrics cover the whole session, so the counts must outlive the process.
+            // The metrics cover the whole session, so the hint counts must outlive the process.
             Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
             Observation::ChangeEnded {
                 origin, outcome: ChangeOutcome::Complete(moved), ..
@@ -74,8 +75,8 @@ impl Metrics {
         } else if let Ok(Reply::Stored { .. }) = reply
             && let Some(task) = process.node.task_of(&envelope.request_id)
         {
-            // A read sends a put only to repair a replica. A duplicate of the answer must not count
-            // again.
+            // A task that writes nothing is a read, which sends a put only to repair a replica. If
+            // the replica has confirmed before, this answer is a duplicate.
             if task.write().is_none() && !task.has_confirmed(envelope.from) {
                 self.read_repairs += 1;
             }
@@ -146,8 +147,8 @@ impl Metrics {
             repairs: self.repairs,
             hints: self.hint_counts(world),
             anomalies: acks.anomalies.counts(),
-            skewed: loss_reports(world, acks.anomalies.lost_to_skew.newest.iter()),
-            conflicts: loss_reports(world, acks.anomalies.conflicts.newest.iter()),
+            skewed: loss_reports(world, acks.anomalies.lost_to_skew.recent.iter()),
+            conflicts: loss_reports(world, acks.anomalies.conflicts.recent.iter()),
             cache_hits: stores.iter().map(|store| store.hits).sum(),
             cache_misses: stores.iter().map(|store| store.misses).sum(),
         }

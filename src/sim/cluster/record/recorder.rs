@@ -4,11 +4,20 @@
 //! recording.
 //!
 //! [`Recorder::observe`] turns the world's observations into events on a [`Tape`], which bounds
-//! their size by sampling. An operation is *typed* if the user's command started it, and not a
-//! simulated client. Typed operations are recorded in full, and their [keys] are *followed*: each
-//! new version on each replica is recorded. The [state] of the cluster, the [logs] and a [sample]
-//! of the keys are recorded when they change, subject to rate limits. A *mark* flags a point on
-//! the page's timeline, such as a fault or a stale read.
+//! their size by sampling. The *page* plays these events in a browser. They are:
+//!
+//! - Operations and their messages. The first [`TYPED_PER_COMMAND`] operations of a user's command
+//!   are *typed*, and recorded in full. Further ones are sampled, as are those of simulated clients
+//!   and of the *preload* that writes the clients' keys.
+//! - The [keys] of typed operations, which are *followed*: the recording has at least the last
+//!   version on each replica.
+//! - The [state] of the cluster. Its *shape* (ring, faults, node states) is recorded whenever it
+//!   changes. The nodes' *figures* (metrics) and views, the [logs] and a [sample] of the keys have
+//!   rate limits. A node is marked *uncounted* while its recorded figures are outdated.
+//! - *Marks*, which flag a point on the page's timeline, such as a fault or a stale read.
+//!
+//! The page shows typed operations in slow motion. So each command starts with a small allowance of
+//! changes that bypass the rate limits, which its first untyped operation cancels.
 
 mod caches;
 mod held;
@@ -57,16 +66,16 @@ pub(in crate::cluster) struct Recorder {
     logs: LogRecorder,
     sampler: KeySampler,
     /// True if the ring, a fault or the state of a node may have changed.
-    is_state_stale: bool,
-    /// Marks that wait for that change to be recorded.
-    marks: Vec<RecordedEvent>,
-    /// The latest commands, answers and paragraphs.
+    is_shape_outdated: bool,
+    /// The marks to add after the next recording of the state.
+    pending_marks: Vec<RecordedEvent>,
+    /// The latest texts that the page shows: commands, their output, and paragraphs of prose.
     narration: VecDeque<TimedEvent>,
     /// The number of messages that were sent before the recording began.
     earlier_messages: u64,
     /// The request that a node is receiving, if it may change a key.
     pending_write: Option<PendingWrite>,
-    /// The node whose agent is handling a message or a timer.
+    /// The node whose agent (gossip and elections) is handling a message or a timer.
     active_agent: Option<NodeId>,
     /// The number of operations that this command has started itself.
     command_operations: u32,
@@ -74,10 +83,10 @@ pub(in crate::cluster) struct Recorder {
     is_client_turn: bool,
     /// The open operations of simulated clients and preloads, which `on_end` does not count. A
     /// client counts a request itself, after its last attempt.
-    attempts: BTreeSet<u64>,
+    background_operations: BTreeSet<u64>,
     typed_keys: TypedKeys,
     held_versions: HeldVersions,
-    /// The anomalies that were recorded.
+    /// The numbers of anomalies that the recording has counted so far.
     anomalies: AnomalyCounts,
 }
 
@@ -85,7 +94,7 @@ impl Recorder {
     /// Starts a recording from the current state.
     pub fn new(world: &World) -> Recorder {
         let mut recorder = Recorder {
-            is_state_stale: true,
+            is_shape_outdated: true,
             earlier_messages: world.last_message,
             ..Recorder::default()
         };
@@ -100,7 +109,8 @@ impl Recorder {
         events.extend(self.tape.events(world.now));
         events.extend(self.typed_keys.events.iter().cloned());
 
-        // The picture of a commit would show a key without its `store` events as empty.
+        // Leave out a transaction's commit if the `store` events of its keys have been dropped. The
+        // page would show those keys as empty.
         events.retain(|timed| match timed.event {
             RecordedEvent::Commit { first_store, .. } => {
                 first_store >= self.typed_keys.complete_from()
@@ -122,7 +132,8 @@ impl Recorder {
     /// Records the state after a setting has changed, which may have fsynced WALs or emptied
     /// caches.
     pub fn on_configured(&mut self, world: &World) {
-        self.on_disk_work(world, true);
+        self.is_shape_outdated = true;
+        self.on_disk_work(world);
     }
 
     /// Counts a request that has ended.
@@ -136,12 +147,13 @@ impl Recorder {
         self.tape.count(world.now, activity);
     }
 
-    // Campaigns do not record, and are some percent slower with this code inside their loop.
+    /// Records an observation. `acks` has the anomalies that the checkers have found so far.
+    // Test campaigns do not record, and are some percent slower with this code inside their loop.
     #[inline(never)]
     pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
         match observation {
             // The changes of a command are recorded before time moves on.
-            Observation::Stepping if self.is_state_stale => self.record_state(world, false),
+            Observation::Stepping if self.is_shape_outdated => self.record_state(world, false),
             Observation::Stepped => self.record_state(world, false),
             Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
             Observation::Playing(&SimEvent::Timer { node, generation }) => {
@@ -172,10 +184,12 @@ impl Recorder {
                 self.after_agent(world);
             }
             Observation::Committed { result, .. } => {
-                self.on_disk_work(world, result.failure.is_some())
+                self.is_shape_outdated |= result.failure.is_some();
+                self.on_disk_work(world);
             }
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
+            // A simulated client counts its own requests.
             Observation::Refused(_) if !self.is_client_turn => {
                 self.count_request(world, OpStatus::Failed)
             }
@@ -219,7 +233,7 @@ impl Recorder {
             }
             Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
                 self.sampler.reset_from(world);
-                self.is_state_stale = true;
+                self.is_shape_outdated = true;
             }
             Observation::HostRemoved(_)
             | Observation::Damaged { .. }
@@ -229,7 +243,7 @@ impl Recorder {
             | Observation::Founded
             | Observation::TopologyChanged { .. }
             | Observation::ChangeTakenOver { .. }
-            | Observation::ChangeEnded { .. } => self.is_state_stale = true,
+            | Observation::ChangeEnded { .. } => self.is_shape_outdated = true,
             _ => {}
         }
     }
@@ -238,7 +252,8 @@ impl Recorder {
     fn before_receiving(&mut self, world: &World, envelope: &Envelope) {
         self.pending_write = self.before_request(world, envelope);
 
-        // Under load most puts get no pending write, so `count_write` never sees them.
+        // Once the command's allowance is gone, most puts get no pending write, so `count_write`
+        // never sees them. They still outdate the receiver's figures.
         let is_put = matches!(envelope.body, Body::Request(Request::Put { .. }));
         if is_put && self.logs.commits_left == 0 {
             self.state.mark_uncounted(world, &mut self.tape, envelope.to);
@@ -252,7 +267,10 @@ impl Recorder {
 
     fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
         match event {
-            NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
+            NodeEvent::Maintained(is_ok) => {
+                self.is_shape_outdated |= !is_ok;
+                self.on_disk_work(world);
+            }
             NodeEvent::Hint { target, key, end, .. } => {
                 self.on_hint(world, node, *target, key, *end)
             }
@@ -260,7 +278,7 @@ impl Recorder {
                 let event = || RecordedEvent::Phase { op, name: phase.name(), round_trips };
                 self.tape.push(GroupId::Operation(op), world.now, event);
             }
-            NodeEvent::RolledBack { .. } => self.is_state_stale = true,
+            NodeEvent::RolledBack { .. } => self.is_shape_outdated = true,
             NodeEvent::Agent(AgentEvent::Elected { term }) => {
                 let what = format!("is elected leader of term {term}");
                 self.mark_node(world, node, MarkKind::Election, &what);
@@ -275,37 +293,39 @@ impl Recorder {
         }
     }
 
+    /// Records which keys a join or a removal has moved.
     fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
         self.sampler.reset_from(world);
         let replicas = world.topology.record().replicas;
         if let Some(movement) = Movement::new(tracker, report, self.sampler.sample(), replicas) {
-            self.marks.push(RecordedEvent::Moved {
+            self.pending_marks.push(RecordedEvent::Moved {
                 id: content_id(&movement),
                 movement: Arc::new(movement),
             });
         }
     }
 
-    fn on_disk_work(&mut self, world: &World, has_failed: bool) {
-        self.is_state_stale |= has_failed;
+    /// Notes that a node's WAL, and with it the node's figures, may have changed.
+    fn on_disk_work(&mut self, world: &World) {
         self.logs.on_change(world, &mut self.tape);
         self.state.figures_limit.has_changed = true;
     }
 
-    /// Slow motion shows a typed write, so its copies are counted at once. Other writes wait for
-    /// the rate limit.
+    /// Records the figures after `node` has handled a write: at once while the command has
+    /// allowance left, and otherwise when the rate limit permits.
     fn count_write(&mut self, world: &World, node: NodeId) {
         self.state.figures_limit.has_changed = true;
         self.state.record_figures(world, &mut self.tape, self.logs.commits_left > 0);
+        // If the flag is still set, the rate limit has held the figures back.
         if self.state.figures_limit.has_changed {
             self.state.mark_uncounted(world, &mut self.tape, node);
         }
     }
 
     fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
-        self.is_state_stale = true;
-        self.marks.push(mark(kind, format!("{} {what}", world.hosts.name(node))));
+        self.is_shape_outdated = true;
+        self.pending_marks.push(mark(kind, format!("{} {what}", world.hosts.name(node))));
     }
 
     /// Records all that the last command has changed, and resets the limits for the next one.
@@ -316,12 +336,14 @@ impl Recorder {
         self.record_state(world, true);
     }
 
+    /// Adds a text for the page to show, such as a command or its output.
     pub fn narrate(&mut self, world: &World, event: RecordedEvent) {
         self.between_commands(world);
         let event = TimedEvent { virtual_us: world.now, sequence: self.tape.sequence, event };
         push_bounded(&mut self.narration, event, MAX_NARRATION);
     }
 
+    /// Replaces the last narrated event, and keeps its time.
     pub fn amend_narration(&mut self, event: RecordedEvent) {
         if let Some(last) = self.narration.back_mut() {
             last.event = event;
@@ -331,7 +353,7 @@ impl Recorder {
     /// Records the changes of state, and then the waiting marks. `is_forced` bypasses the rate
     /// limits.
     fn record_state(&mut self, world: &World, is_forced: bool) {
-        if std::mem::take(&mut self.is_state_stale) {
+        if std::mem::take(&mut self.is_shape_outdated) {
             self.state.record_shape(world, &mut self.tape);
             // A restart, a failed write and the removal of a node take versions away without a
             // request.
@@ -340,15 +362,16 @@ impl Recorder {
 
         // A mark follows the state that it describes, so that state must not wait for the rate
         // limit.
-        let is_forced = is_forced || !self.marks.is_empty();
+        let is_forced = is_forced || !self.pending_marks.is_empty();
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
         self.sampler.record(world, &mut self.tape, is_forced);
-        if !self.marks.is_empty() {
-            self.tape.keep(world.now, self.marks.drain(..));
+        if !self.pending_marks.is_empty() {
+            self.tape.keep(world.now, self.pending_marks.drain(..));
         }
     }
 
+    /// Records that `node` has kept a hint for `target`, or with `end` that the hint has ended.
     fn on_hint(
         &mut self,
         world: &World,
@@ -385,7 +408,7 @@ impl Recorder {
     }
 
     fn on_send(&mut self, world: &World, envelope: &Envelope, number: u64) {
-        // A replica has looked into its cache.
+        // A replica that replies with a value has used its cache, which is recorded with the logs.
         if matches!(envelope.body, Body::Answer(Ok(Reply::Value { .. }))) {
             self.logs.on_change(world, &mut self.tape);
         }
@@ -394,6 +417,7 @@ impl Recorder {
         let op = operation_of(envelope);
         let group = GroupId::for_message(id, op);
 
+        // A transaction keeps its state in a hidden key, its record. Follow that key too.
         if let Some(op) = op
             && let Body::Request(Request::Put { key, origin: Origin::Client, .. }) = &envelope.body
             && key.is_record()
@@ -401,8 +425,8 @@ impl Recorder {
             self.follow_record(world, op, key);
         }
 
-        // A message of an operation stays or goes with that operation. Any other is sampled on its
-        // own.
+        // The tape keeps or drops an operation's messages together with the operation. Any other
+        // message is sampled on its own.
         if op.is_none() && envelope.travels() {
             let sample = if envelope.is_chatter() {
                 Sample::Gossip
@@ -442,6 +466,7 @@ impl Recorder {
         }
     }
 
+    /// Records the start of an operation, and decides whether it is typed.
     fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
         let request = &client.request;
         let key = &request.key;
@@ -449,7 +474,7 @@ impl Recorder {
         // A preload is not counted, because its burst would dwarf the run on the timeline.
         let is_background = self.is_client_turn || world.clients.preload.contains(&op);
         if is_background {
-            self.attempts.insert(op);
+            self.background_operations.insert(op);
         } else {
             self.command_operations = self.command_operations.saturating_add(1);
         }
@@ -494,6 +519,7 @@ impl Recorder {
         }
     }
 
+    /// Records the end of an operation, and counts it unless it is a background operation.
     fn on_end(
         &mut self,
         world: &World,
@@ -526,7 +552,7 @@ impl Recorder {
         let is_write = matches!(answer, Ok(OpReport::Written(_)));
         self.tape.end_operation(op, if is_write { version } else { None });
 
-        if !self.attempts.remove(&op) {
+        if !self.background_operations.remove(&op) {
             self.count_request(world, status);
         }
     }
@@ -562,6 +588,7 @@ impl Recorder {
         OperationId(op): OperationId,
         acks: &AckHistory,
     ) {
+        // `count_anomalies` runs after this, so a count above the recorded one means a new anomaly.
         let log = &acks.anomalies;
         let (writes, sample, what, why) = if log.lost_to_skew.count > self.anomalies.lost_to_skew {
             (&log.lost_to_skew, Sample::Lost, "lost write of", "a clock is wrong")
@@ -570,7 +597,7 @@ impl Recorder {
         } else {
             return;
         };
-        let Some(hidden) = writes.newest.back() else { return };
+        let Some(hidden) = writes.recent.back() else { return };
 
         let describe = || {
             let key = ShortKey(hidden.key.clone());
@@ -625,7 +652,7 @@ impl Recorder {
             });
         }
         if let Some(rank) = rank {
-            // With one rank they all leave the sample at the same time.
+            // A sample drops its lowest ranks first, so these are kept or dropped together.
             for &op in operations.iter().flatten() {
                 self.tape.place(GroupId::Operation(op), sample, rank);
             }
@@ -638,7 +665,8 @@ impl Recorder {
             _ => MarkKind::Failed,
         };
         let key = Some(key_text(key));
-        // The list ends before the first dropped writer, so that the others keep their positions.
+        // A position in `ops` has a meaning (the loser, then the winner, say). So the list ends at
+        // the first dropped writer instead of skipping it.
         let ops = operations.into_iter().map_while(|op| op).collect();
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark {
             kind,

@@ -2,6 +2,11 @@
 //!
 //! The tracer compares the store before and after each request. Nodes need no instrumentation, so
 //! other requests have no overhead.
+//!
+//! 1. `before_request` notes the store's counters when a replica receives a get or a put.
+//! 2. `after_request` compares them once the replica has handled it. That yields a *lookup* in the
+//!    cache, or an *append* to the WAL.
+//! 3. `follow_appends` runs after every event, to see when each append is written and synced.
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::message::Request;
@@ -20,16 +25,24 @@ pub(in crate::cluster) struct StorageTracer {
     /// The request that a node is receiving.
     pending: Option<PendingRequest>,
     lookups: Vec<TracedLookup>,
-    /// Each append, with its node and the generation of the process. A later process may give the
-    /// same sequence number to another record.
-    appends: Vec<(NodeId, u64, TracedAppend)>,
+    appends: Vec<FollowedAppend>,
+}
+
+/// An append, with the process that has made it.
+#[derive(Debug)]
+struct FollowedAppend {
+    node: NodeId,
+    /// Identifies the process on `node`. After a restart, another record may get the same sequence
+    /// number.
+    generation: u64,
+    append: TracedAppend,
 }
 
 /// A request, with the state of the store before it.
 #[derive(Debug)]
 enum PendingRequest {
-    Get { stats: CacheStats, oldest: Option<Key> },
-    Put { version: Version, appended: u64 },
+    Get { stats: CacheStats, next_evicted: Option<Key> },
+    Put { version: Version, last_sequence: u64 },
 }
 
 impl StorageTracer {
@@ -51,7 +64,7 @@ impl StorageTracer {
     }
 
     pub fn finish(self, world: &World) -> TracedStorage {
-        let appends = self.appends.into_iter().map(|(.., append)| append).collect();
+        let appends = self.appends.into_iter().map(|followed| followed.append).collect();
         TracedStorage { sync: world.config.sync, lookups: self.lookups, appends }
     }
 
@@ -65,11 +78,11 @@ impl StorageTracer {
         match request {
             Request::Get { key, .. } if *key == self.key => Some(PendingRequest::Get {
                 stats: store.cache_stats(),
-                oldest: store.oldest_cached(),
+                next_evicted: store.oldest_cached(),
             }),
             Request::Put { key, entry, .. } if *key == self.key => Some(PendingRequest::Put {
                 version: entry.version,
-                appended: store.wal_progress().appended,
+                last_sequence: store.wal_progress().appended,
             }),
             _ => None,
         }
@@ -82,17 +95,19 @@ impl StorageTracer {
 
         let node = world.hosts.name(id);
         match pending {
-            PendingRequest::Get { stats, oldest } => {
+            PendingRequest::Get { stats, next_evicted } => {
                 let Some(result) = cache_result(store, &self.key, stats) else { return };
-                // The simulated cache counts values, so a read evicts at most one.
+                // The simulated cache is limited by its number of values, so a read evicts at most
+                // one: the least recently used.
                 let has_evicted = store.cache_stats().evictions > stats.evictions;
-                let evicted = if has_evicted { oldest } else { None };
+                let evicted = if has_evicted { next_evicted } else { None };
                 self.lookups.push(TracedLookup { node, result, evicted });
             }
-            PendingRequest::Put { version, appended } => {
+            PendingRequest::Put { version, last_sequence } => {
                 // A replica appends nothing if it refuses the write, or has it already.
                 let sequence = store.wal_progress().appended;
-                if sequence > appended && world.hosts.version_at(id, &self.key) == Some(version) {
+                let has_appended = sequence > last_sequence;
+                if has_appended && world.hosts.version_at(id, &self.key) == Some(version) {
                     let append = TracedAppend {
                         node,
                         sequence,
@@ -100,7 +115,8 @@ impl StorageTracer {
                         written: None,
                         synced: None,
                     };
-                    self.appends.push((id, host.generation, append));
+                    let generation = host.generation;
+                    self.appends.push(FollowedAppend { node: id, generation, append });
                 }
             }
         }
@@ -108,7 +124,7 @@ impl StorageTracer {
 
     /// Notes the time at which each append was written, and at which it was synced.
     fn follow_appends(&mut self, world: &World) {
-        for (node, generation, append) in &mut self.appends {
+        for FollowedAppend { node, generation, append } in &mut self.appends {
             let Some(process) = world.hosts.same_process(*node, *generation) else { continue };
             let progress = process.replica().store().wal_progress();
             if progress.written >= append.sequence {
@@ -121,8 +137,8 @@ impl StorageTracer {
     }
 }
 
-/// Judges a read of `key` by the counters `before` it. Returns `None` if the replica has refused
-/// it.
+/// Tells how the cache has handled a read of `key`, from its counters `before` and after the read.
+/// Returns `None` if they are unchanged, because the replica has refused the read.
 fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheResult> {
     let after = store.cache_stats();
     if after.hits > before.hits {
@@ -146,5 +162,5 @@ fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheRes
     }
 }
 
-/// Enough for several attempts on seven replicas.
+/// The most lookups and appends that are traced: enough for several attempts on seven replicas.
 const MAX_STEPS: usize = 64;

@@ -24,9 +24,10 @@ use crate::cluster::world::observation::FaultUnit;
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     latest: VecDeque<TraceEvent>,
-    /// The latest events that are not routine. They are kept apart, since any load would push them
-    /// out of `latest`.
+    /// The latest rare events, such as elections. They are also kept here, because the *routine*
+    /// events that every operation causes would soon push them out of `latest`.
     landmarks: VecDeque<TraceEvent>,
+    /// True if events are hashed but not kept.
     is_hash_only: bool,
     hash: u64,
     total: u64,
@@ -52,14 +53,14 @@ pub(crate) struct TraceEvent {
     /// The unit of the `number` of a fault, if that is shown. It is not hashed, since `what`
     /// determines it.
     pub unit: Option<FaultUnit>,
-    /// A hash of the contents; for a phase, its round trips.
+    /// A hash of the contents. For a transaction phase, this is its number of round trips instead.
     pub digest: u64,
     /// The version in a message. It is not hashed, since the digest covers it.
     pub version: Option<Version>,
 }
 
-/// The thing that an event is about. Each one that a reader of the trace has to recognize has a
-/// variant.
+/// The thing that an event is about. A topic has its own variant if code matches on it, and is
+/// otherwise given as `Words`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum EventTopic {
     Message(MessageKind),
@@ -67,9 +68,9 @@ pub(crate) enum EventTopic {
     Phase(Phase),
     /// A repair is complete.
     Repaired,
-    /// A change passes to a new leader.
+    /// A ring change passes to a new leader.
     TakenOver,
-    /// A read has waited in vain.
+    /// A read has failed to get the replies that it waited for.
     ReadUnanswered,
     /// A few fixed words, which are only hashed and shown.
     Words(&'static str),
@@ -129,7 +130,7 @@ impl Trace {
 
     #[inline(always)]
     fn keep(&mut self, event: TraceEvent) {
-        // `push_bounded` would copy both events once more.
+        // This is `push_bounded`, written out to avoid copying the new and the dropped event.
         if self.latest.len() >= KEPT_EVENTS {
             self.latest.pop_front();
         }
@@ -154,8 +155,8 @@ impl Trace {
     ) {
         let [at, node, peer, number, digest] = numbers;
         // Most events are messages, so they are hashed by number, which is faster than by name.
-        let what = if let EventTopic::Message(kind) = what {
-            kind as u64
+        let what = if let EventTopic::Message(message_kind) = what {
+            message_kind as u64
         } else {
             xxh3_64(what.name().as_bytes())
         };

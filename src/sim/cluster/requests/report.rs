@@ -48,7 +48,9 @@ pub(super) fn write_report(
     report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
 }
 
-/// Describes a successful read. Conflicts are included only if the report `is_seen` by a person.
+/// Describes a successful read through the coordinator `node`, and has `history` check it for
+/// staleness. A write conflict is reported only once, so conflicts are included only if the report
+/// `is_seen` by a person.
 pub(super) fn read_report(
     world: &World,
     history: &mut AckHistory,
@@ -70,16 +72,19 @@ pub(super) fn read_report(
         && answer.versions_seen > 1
         && let Some(winner) = version
     {
-        conflicts = history.report_conflicts(Some((key, winner)));
+        conflicts = history.report_conflicts(key, winner);
     }
 
     let value = entry.and_then(|entry| entry.visible(world.now_at(node))).cloned();
-    // A get that has waited for an update takes its value from a later read.
+    // Report where the first replica to reply found the value. That is unknown if the get was rerun
+    // through Paxos (`is_update`), because its value then comes from a later read.
     let source = match acks.as_slice().first() {
         Some(&sender) if value.is_some() && !answer.is_update => client.source_at(sender),
         _ => None,
     };
 
+    // If the read is stale, describe the write that it should have returned. A write that was
+    // recovered from a data directory has no time of acknowledgement.
     let missed = history.end_read(world, answer.operation, key, entry, started);
     let missed = missed.map(|due| {
         let write = write_summary(world, &due.write);
@@ -108,8 +113,8 @@ pub(super) fn read_report(
     })
 }
 
-/// Returns the error for an operation at its deadline, or `None` if it has ended or its coordinator
-/// will end it.
+/// Returns the error for an operation whose coordinator is paused or has died, at its deadline.
+/// Returns `None` if the operation has ended, or its coordinator will end it.
 pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
     let client = world.clients.open.get(&id)?;
     let is_paused = world.faults.is_paused(client.coordinator);
@@ -153,11 +158,12 @@ impl NodeFacts for CoordinatorFacts<'_> {
             return fault;
         }
 
-        let began = self.world.now - self.world.config.timeout;
-        // Without a capacity, a request bypasses whatever is left in the queue.
+        // Blame the node's queue if it was overloaded within the last timeout. If the nodes have no
+        // capacity limit now, the queue is not to blame: new requests bypass what is left in it.
+        let since = self.world.now - self.world.config.timeout;
         let is_overloaded = known == Absence::NoAnswer
             && self.world.config.capacity.is_some()
-            && self.world.was_overloaded(node, began);
+            && self.world.was_overloaded(node, since);
         if is_overloaded { Absence::Overloaded } else { known }
     }
 
@@ -177,7 +183,8 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 }
 
-/// Returns the true reason why a node does not answer a coordinator, if a fault is to blame.
+/// Returns the true reason why the node `id` does not answer, if a fault is to blame. A partition
+/// counts only if it separates the node from the given `coordinator`.
 pub(super) fn why_silent(
     world: &World,
     id: NodeId,

@@ -1,8 +1,8 @@
 //! Decides which keys simulated clients use.
 //!
 //! Clients write only their *own* keys, which are numbered from 0 under the reserved prefix. They
-//! read those too, or no read could be stale. Unless the user has set the number of keys or a YCSB
-//! workload, they also read all other keys of the cluster.
+//! read those keys too, so that a read can miss a recent write. Unless the user has set the number
+//! of keys or a YCSB workload, they also read all other keys of the cluster.
 
 use kvsim_core::types::Key;
 
@@ -44,8 +44,8 @@ impl KeySet {
         let reads_others = !options.limits_keys && options.ycsb.is_none() && !existing.is_empty();
 
         let own_count = if reads_others && !has_all_own() {
-            // A few writes must add only a few keys, or those would crowd the user's out of the
-            // caches.
+            // Scale the own keys by the share of writes. Otherwise a run that mostly reads would
+            // preload many new keys, which would crowd the user's keys out of the caches.
             options.keys - (options.keys as f64 * options.reads) as u64
         } else {
             options.keys

@@ -6,7 +6,8 @@ use kvsim_core::types::Duration;
 use crate::api::{ClientsOptions, Error, Load, MAX_RATE, Ycsb};
 use crate::cluster::world::World;
 
-/// Returns E401 if a run with `own_keys` keys may need more than [`MAX_MEGABYTES`].
+/// Returns E401 if a run may need more than [`MAX_MEGABYTES`]. `own_keys` is the number of keys
+/// that its clients write.
 pub(super) fn check_memory(
     world: &World,
     options: &ClientsOptions,
@@ -23,6 +24,7 @@ pub(super) fn check_memory(
 
 /// Estimates the most bytes that the run holds at once, on all replicas together.
 fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
+    // Count the writes. Clients that read need their keys to be written before the run.
     let has_reads = options.reads > 0.0;
     let preloaded = if has_reads { own_keys } else { 0.0 };
     let write_rate = max_rate(world, options) * (1.0 - options.reads);
@@ -35,7 +37,8 @@ fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
     // Every write of workload D adds a key.
     let keys = if options.ycsb == Some(Ycsb::D) { written } else { written.min(own_keys) };
 
-    // Writes do not wait for compaction, so they pile up while it copies the live values.
+    // Count the values that a replica holds: in its WAL, in its cache, and in flight. Writes do not
+    // wait for compaction, so they pile up in the WAL for the `lag` seconds until it has finished.
     let value_size = options.value_size as f64;
     let lag = seconds(COMPACTION_DELAY) + keys * value_size / COMPACTED_BYTES_PER_SECOND;
     let in_wal = written.min(keys * WAL_RECORDS_PER_KEY + write_rate * lag);
@@ -63,10 +66,11 @@ fn max_rate(world: &World, options: &ClientsOptions) -> f64 {
     let mut rng = world.streams.stream("memory estimate");
     let delays = (0..SAMPLES).map(|_| seconds(world.network.latency().sample(&mut rng)));
     let round_trip = 2.0 * delays.sum::<f64>() / f64::from(SAMPLES);
-    // A slow network may be healed during the run.
+    // A slow network may be healed during the run, so assume no more than the usual round trip.
     let shortest = round_trip.min(seconds(USUAL_ROUND_TRIP));
     let rate = (clients / shortest).min(MAX_RATE as f64);
 
+    // Nodes with a capacity serve only so many requests per second.
     let Some(capacity) = world.config.capacity else { return rate };
     rate.min(world.hosts.len() as f64 / seconds(capacity.mean_cost(options.value_size)))
 }

@@ -1,18 +1,25 @@
 //! The queueing model. With a [`Capacity`], each node serves its requests one at a time, in arrival
 //! order.
 //!
-//! A request is charged in two parts: service time and request bytes before the node handles it,
-//! then the reply bytes before the reply leaves. A slow node multiplies all costs.
+//! To *charge* work is to keep the node busy for the time that the work takes, multiplied on a slow
+//! node. A request goes through these steps:
 //!
-//! Every request is queued, including hints, pages and a node's requests to itself, except for
-//! fences and the preload of simulated clients. Replies, coordination, gossip and votes are free,
-//! so overload never looks like node failure. The queue drops a request in three cases, which the
-//! sender sees as message loss:
+//! 1. [`World::enqueue`] puts it into its receiver's queue.
+//! 2. [`World::serve_next`] charges its service time and its bytes, and schedules a `Served` event.
+//! 3. At that event, [`World::handle_served`] lets the node handle the request.
+//! 4. [`World::departure_delay`] charges the bytes of the reply, which leaves only after that time.
+//! 5. [`World::end_service`] waits until all charged work is done, and starts the next request.
+//!
+//! Every request is queued, including hints, pages of a ring change, and a node's requests to
+//! itself. The exceptions are fences, which announce a new topology, and the *preload*, which
+//! writes the keys of simulated clients before they start. Replies, coordination, gossip and votes
+//! are not queued, so overload never looks like node failure. The queue drops a request in three
+//! cases, which the sender sees as message loss:
 //!
 //! - Copy: the request is a re-send of one that is queued or in service.
 //! - Overflow: the request finds the queue full, by request count or by bytes.
-//! - Shed: the request reaches the head when its operation is too old. Queueing time is not used,
-//!   because a re-send resets it.
+//! - Shed: the request reaches the head when its client's operation is too old. The request's own
+//!   time in the queue would not do, because a re-send starts again from zero.
 //!
 //! Caveat: a reply that is still being charged is already in the network, so it survives if its
 //! sender is killed.
@@ -83,19 +90,19 @@ impl Capacity {
 #[derive(Debug, Default)]
 pub(crate) struct RequestQueue {
     waiting: VecDeque<QueuedRequest>,
-    /// The bytes of their keys and values.
+    /// The bytes of the keys and values in `waiting`.
     waiting_bytes: usize,
     in_service: Option<Service>,
-    /// The identities of all these requests.
+    /// The identities of the waiting requests and of the one in service, to recognize re-sends.
     identities: BTreeSet<RequestIdentity>,
     /// The time at which all work that has been charged is done.
     free_at: Time,
-    /// The time before which no reply leaves.
+    /// The time at which the bytes of the last charged reply are sent. No reply leaves earlier.
     reply_at: Time,
     /// The sum of all charges.
     charged: Duration,
-    /// The part of a microsecond that is not charged yet. Without it, a high rate would be wrong by
-    /// percents.
+    /// The fraction of a microsecond that is carried over to the next charge. At a high rate,
+    /// rounding each charge down would be off by several percent.
     fraction_us: f64,
     /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`]
     /// after its arrival.
@@ -105,7 +112,7 @@ pub(crate) struct RequestQueue {
 #[derive(Debug)]
 struct QueuedRequest {
     envelope: Box<Envelope>,
-    /// The number of its message.
+    /// The number that identifies its message in observations.
     number: u64,
     identity: RequestIdentity,
     arrived: Time,
@@ -120,7 +127,7 @@ struct Service {
     request: Option<QueuedRequest>,
     identity: RequestIdentity,
     arrived: Time,
-    /// The end of the part that is being charged.
+    /// The pending `Served` event, at the end of the service time or of the reply's transfer.
     timer: EventId,
 }
 
@@ -141,7 +148,8 @@ impl RequestQueue {
 
     /// Returns the time for which the host has worked until `now`.
     pub(crate) fn busy_time(&self, now: Time) -> Duration {
-        self.charged - self.free_at.since(now)
+        let still_to_do = self.free_at.since(now);
+        self.charged - still_to_do
     }
 
     /// Adds work that begins when all earlier work is done.
@@ -155,8 +163,8 @@ impl RequestQueue {
 }
 
 impl World {
-    /// Queues a message for its receiver, which must be up. Returns the message if it does not have
-    /// to wait.
+    /// Queues a message for its receiver, which must be up. Returns `None` if the message was
+    /// queued or dropped. A message that bypasses the queue is returned, for the caller to deliver.
     pub(super) fn enqueue(
         &mut self,
         envelope: Box<Envelope>,
@@ -174,7 +182,8 @@ impl World {
             if self.clients.preload.contains(&operation.0) {
                 return Some(envelope);
             }
-            // The last replica of a write may get it just after the client has its answer.
+            // A write may reach its last replica after the client has its reply. The operation's
+            // start is forgotten by then, so its age counts from now.
             operation_start = match self.clients.open.get(operation) {
                 Some(client) => Some(client.started),
                 None => Some(self.now),
@@ -220,7 +229,7 @@ impl World {
         None
     }
 
-    /// Begins to serve the first request of a node that is not shed.
+    /// Begins to serve the next request in a node's queue, after shedding any that are too old.
     fn serve_next(&mut self, node: NodeId, sink: &mut impl Sink) {
         // Requests that were queued before the capacity was turned off are served at once.
         let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
@@ -260,18 +269,20 @@ impl World {
         }
     }
 
-    /// Gives the request in service to its node. Returns false if the node has it already.
+    /// Lets the node handle the request in service. Returns false if it has done so at an earlier
+    /// `Served` event, and this event only ends the transfer of the reply.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
         let Some(host) = self.hosts.get_mut(node) else { return false };
         let Some(service) = &mut host.queue.in_service else { return false };
         let Some(request) = service.request.take() else { return false };
         self.queue_counts.served += 1;
-        self.receive(request.envelope, false, request.number, sink);
+        let is_damaged = false;
+        self.receive(request.envelope, is_damaged, request.number, sink);
         true
     }
 
     /// Ends the service of a request and begins the next. If the bytes of its reply are still being
-    /// charged, it sets the timer again instead.
+    /// charged, it schedules another `Served` event instead.
     pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
         let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue) else { return };
         let Some(service) = &mut queue.in_service else { return };
@@ -331,7 +342,7 @@ impl World {
             .in_service
             .as_ref()
             .is_some_and(|service| self.now.since(service.arrived) > MAX_DELAY);
-        is_late || queue.overloaded_at >= Some(since)
+        is_late || queue.overloaded_at.is_some_and(|at| at >= since)
     }
 
     /// Returns the fates of all requests that have reached a queue.
@@ -360,5 +371,5 @@ pub(super) fn without_send_time(mut id: RequestId) -> RequestId {
 /// A node that delays a request for longer counts as overloaded. An operation has time for a few
 /// such delays.
 const MAX_DELAY: Duration = Duration::from_millis(100);
-/// Ten thousand large values would not fit into memory.
+/// A queue is also limited by bytes, because ten thousand large values would not fit into memory.
 const MAX_QUEUED_BYTES: usize = 256 << 20;

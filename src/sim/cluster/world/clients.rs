@@ -19,10 +19,12 @@ pub const MAX_IN_FLIGHT: usize = 4_096;
 /// The operations in flight, and the counts of all operations.
 #[derive(Debug, Default)]
 pub(crate) struct PendingClients {
+    /// The operations whose client has no reply yet.
     pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
     pub(crate) counts: OperationCounts,
+    /// The id of the next operation.
     pub(crate) next_operation: u64,
-    /// The operations that have preloaded keys for the latest simulated clients.
+    /// The ids of the puts that wrote the initial keys of the latest simulated clients.
     pub(crate) preload: Range<u64>,
 }
 
@@ -47,8 +49,9 @@ impl PendingClient {
         self.sources.iter().find(|(node, _)| *node == replica).map(|(_, source)| *source)
     }
 
-    /// Returns the time that the request was given. The cluster's timeout may have changed since.
+    /// Returns the timeout with which the request started. The cluster's may have changed since.
     pub(crate) fn timeout(&self) -> Duration {
+        // The deadline is on the coordinator's monotonic clock, which is ahead of virtual time.
         self.request.deadline.since(self.started + BOOTED_BEFORE)
     }
 }

@@ -78,8 +78,8 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Returns E401 if the ring's settings are out of range. No topology with them could be read
-    /// back from a log.
+    /// Fails if the ring's settings are out of range, because a node could not read such a topology
+    /// back from its WAL.
     pub(crate) fn validate(&self) -> Result<(), Error> {
         let settings = [
             ("replicas", self.replicas.into(), MAX_REPLICAS),
@@ -94,9 +94,9 @@ impl ClusterConfig {
         Ok(())
     }
 
-    /// Returns the present value of a setting. Without a capacity, those of the queues have their
-    /// defaults.
+    /// Returns the current value of a setting.
     pub fn setting(&self, name: SettingName) -> Setting {
+        // With unlimited capacity, `queue` and `shed` show their defaults. The rate of 1 is unused.
         let capacity = self.capacity.unwrap_or(Capacity::new(1));
         match name {
             SettingName::CacheEntries => Setting::CacheEntries(self.cache_entries),
@@ -161,10 +161,11 @@ pub struct TestOptions {
     /// The number of shards in each node's table, a power of two. Listing a page of keys scans a
     /// whole shard, so ring changes with many keys need many shards.
     pub table_shards: usize,
-    /// Makes nodes take rare branches on purpose.
+    /// Makes nodes take legal but rare code paths at random, such as campaigning early.
     pub rare_branches: bool,
     /// Derives the random draws for each message and commit from the seed, the time and the item
-    /// itself. Removing one request then changes little else, so a race survives shrinking.
+    /// itself, not from a shared sequence. Removing one request then leaves most other draws
+    /// unchanged, so a race can survive when a failing run is shrunk to fewer requests.
     pub draws_per_message: bool,
 }
 

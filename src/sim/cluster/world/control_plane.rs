@@ -15,7 +15,7 @@ use super::observation::{Observation, Sink};
 use crate::api::{NodeState, RingReport};
 
 impl World {
-    /// Takes a topology that `node` has learned is committed.
+    /// Makes `topology` the world's current one, after `node` has learned that it is committed.
     pub(crate) fn commit_topology(
         &mut self,
         node: NodeId,
@@ -49,15 +49,16 @@ impl World {
         observers.all(|observer| !self.hosts.is_believed_alive(*observer, node))
     }
 
-    /// Returns true if `node` keeps a `key` that it has just confirmed.
+    /// Returns true if `node` keeps its copy of `key`, whose write it has just confirmed.
     ///
-    /// It drops the key if it was to gain it in a change that has aborted.
+    /// A node may confirm a write as the key's future replica during a ring change. If that change
+    /// has aborted meanwhile, the node is no replica of the key, and drops its copy.
     pub(crate) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
     }
 
-    /// Returns true if a leader runs no change and has the newest topology. A leader with an older
-    /// topology has been deposed.
+    /// Returns true if `leader` can take an admin command: it runs no change, and has the newest
+    /// topology. A leader with an older topology has been deposed.
     pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
         let Some(agent) = self.hosts.agent(leader) else { return false };
         agent.change().is_none() && agent.election().committed().epoch() == self.topology.epoch()
@@ -76,8 +77,7 @@ impl World {
         self.hosts.agent(self.ready_leader()?)
     }
 
-    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is
-    /// empty.
+    /// Returns the voters that cannot vote, or an empty set if the rest still form a majority.
     pub(crate) fn missing_voters(&self) -> BTreeSet<NodeId> {
         self.missing_voters_among(&self.topology.record().voters)
     }
@@ -89,7 +89,7 @@ impl World {
         })
     }
 
-    /// Returns true if the log of a member that is up has the current topology on its disk.
+    /// Returns true if some running member has fsynced the current topology to its WAL.
     pub(crate) fn is_topology_durable(&self) -> bool {
         self.ring_members().iter().any(|member| {
             let Some(process) = self.hosts.process(member.id) else { return false };
@@ -127,7 +127,8 @@ impl World {
         let record = self.topology.record();
         let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
         if !is_in(&record.members) {
-            // A retiring node is no member any more, so it looks like a joiner.
+            // The node has either not joined the ring yet, or is *retiring*: it has left the ring,
+            // and only finishes the operations that it coordinates.
             return if host.is_retiring { NodeState::Leaving } else { NodeState::Joining };
         }
         match &record.change {

@@ -1,5 +1,8 @@
 //! Queries about the keys that the cluster holds, by the committed topology and the virtual time.
-//! They take no time, and change nothing.
+//! They look straight into the nodes' stores, so they take no virtual time and change nothing.
+//!
+//! A value is *visible* unless it was deleted, has expired or was cleared. A *shard* is one of the
+//! token ranges into which each store divides its table of keys.
 
 use kvsim_core::node::{MergedScan, hide_cleared, list_page};
 use kvsim_core::protocol::transaction::is_committed;
@@ -30,6 +33,7 @@ impl World {
     /// # Errors
     /// E130 for an invalid key, E135 if there are no nodes.
     pub(crate) fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        // Only the errors of `locate` matter here.
         self.locate(key)?;
         let key = Key::new(key)?;
         let writers = self.coordinators_writing(&key);
@@ -37,7 +41,7 @@ impl World {
         let mut copies = Vec::new();
         for &id in self.topology.replicas(key.token()).as_slice() {
             let is_arriving = match self.hosts.held_of(id, &key) {
-                // A version that is only staged would not survive a kill.
+                // A version that is not yet written to the WAL would not survive a kill.
                 Some((_, is_written)) => !is_written,
                 // A replica that a write is about to reach should not be shown as missing the key.
                 None => {
@@ -87,7 +91,8 @@ impl World {
         Ok(keys.iter().map(|key| key.bytes().to_vec()).collect())
     }
 
-    /// Sorts in parts, so that an interrupt need not wait for millions of keys.
+    /// Sorts `keys` in byte order. A long list is split at its median and sorted in halves, so that
+    /// an interrupt need not wait for millions of keys.
     fn sort_by_bytes(&self, keys: &mut [Key]) -> Result<(), Error> {
         const KEYS_AT_ONCE: usize = 100_000;
         let by_bytes = |one: &Key, other: &Key| one.bytes().cmp(other.bytes());
@@ -125,7 +130,7 @@ impl World {
         self.stored_keys_where(|_| true)
     }
 
-    /// Like [`World::stored_keys`], but an interrupt ends it.
+    /// Like [`World::stored_keys`], but fails if the user interrupts it.
     pub(crate) fn scan_keys(&self) -> Result<StoredKeys, Error> {
         let mut stored = self.no_keys();
         for shard in self.shard_ranges() {
@@ -229,8 +234,9 @@ impl World {
         is_visible
     }
 
-    /// Returns the value of `key` on one node; `None` if the node is not running, or is just
-    /// writing the value. Unlike a read, this changes nothing.
+    /// Returns the value of `key` on one node, or `Some(None)` if it has no visible value there.
+    /// Returns `None` if that is unknown, for example because the node is down or is just writing
+    /// the value.
     pub(crate) fn peek(&self, name: &str, key: &[u8]) -> Option<Option<Value>> {
         let id = self.hosts.find(name).ok()?;
         let key = Key::new(key).ok()?;

@@ -1,12 +1,13 @@
-//! Disk faults that only campaigns inject.
+//! Disk faults that only campaigns (the randomized fault tests) inject.
 //!
-//! A [`DiskFailure`] replaces the failing fsyncs of [`DiskFault::Failing`], and is listed, healed
-//! and excused the same way.
+//! - A [`DiskFailure`] makes certain fsyncs or reads fail. In all other respects, such as healing
+//!   and checking, the node counts as having [`DiskFault::Failing`].
+//! - *Bit rot* flips one bit of a synced WAL record.
 //!
-//! Reads fail only while node code is running, because the checkers share the store and must
-//! neither fail nor consume a fault. For the same reason, bit rot reaches the file only when the
-//! process ends. Until then the node must keep everything that it has confirmed, and the checks for
-//! that stay enabled.
+//! The checkers read a node's store too, and must neither hit a read fault nor use it up. So read
+//! faults are *exposed* only while node code is running. Bit rot is such a read fault at first, and
+//! reaches the file only when the process ends. Until then the checkers see an intact file, and
+//! still require the node to keep every write that it has acknowledged.
 
 use std::fmt;
 
@@ -17,7 +18,7 @@ use super::World;
 use super::observation::Sink;
 use crate::api::{DiskFault, Error};
 
-/// A disk failure mode. It survives a power loss, and then starts over.
+/// A disk failure mode. It survives a power loss, after which its `good` calls are counted anew.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFailure {
     /// One fsync fails after `good` successful ones. Later fsyncs of that file report success but
@@ -30,7 +31,7 @@ pub enum DiskFailure {
 }
 
 impl DiskFailure {
-    /// Returns the name of its counter.
+    /// Returns the name under which this kind of fault is counted.
     pub fn name(self) -> &'static str {
         match self {
             DiskFailure::OneSync { .. } => "lying sync",
@@ -80,6 +81,8 @@ impl World {
     pub(crate) fn rot_record(&mut self, name: &str, sink: &mut impl Sink) -> Result<(), Error> {
         let id = self.hosts.find_running(name)?;
         let Some(store) = self.hosts.store(id) else { return Ok(()) };
+
+        // The candidates are the newest record of each key, and that of the election state.
         let versions = self.hosts.versions_at(id);
         let mut record_ends: Vec<_> =
             versions.keys().filter_map(|key| store.entry_end(key)).collect();
@@ -87,6 +90,7 @@ impl World {
 
         if self.dir.rot_record(name, record_ends) {
             self.faults.rotten.insert(id);
+            // No node code is running now, so hide the new fault.
             self.expose_reads(id, false);
             self.note_fault(Some(id), "rotten record", true, sink);
         }
@@ -103,8 +107,8 @@ impl World {
         }
     }
 
-    /// Ends the bit rot of all nodes whose logs are still running. Otherwise it could stop a log
-    /// after the faults are meant to be over.
+    /// Ends the bit rot of all nodes whose WALs have not failed. Otherwise a node could still read
+    /// the rotten record, and stop its WAL, after the faults are meant to be over.
     pub(super) fn end_unnoticed_rot(&mut self) {
         for id in self.hosts.ids_where(|id, _| self.hosts.is_readable(id)) {
             self.take_rot(id);

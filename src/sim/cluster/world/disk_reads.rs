@@ -5,6 +5,9 @@
 //! a pause delays it further, and a crash loses it. Meanwhile, re-sends of that get are dropped,
 //! or they would take capacity and count as cache hits.
 //!
+//! [`World::look_up_value`] starts the read when the get arrives. [`World::hold_reply`] delays the
+//! reply when the node sends it, and [`World::release_reply`] runs when the wait is over.
+//!
 //! Only reads that go through the cache pay. Scans, transfers, repair and the reads inside a write
 //! do not. Nor does a get of a key without a value, because the table is in memory.
 //!
@@ -43,7 +46,8 @@ impl World {
             }
         }
 
-        // Only the first lookup counts, because a re-sent get finds what that one has cached.
+        // Note for the client's report where this node found the value. Keep the first source,
+        // because a re-sent get would find the value in the cache.
         if let RequestId::Task { operation, .. } = envelope.request_id
             && let Some(client) = self.clients.open.get_mut(&operation)
             && client.source_at(node).is_none()
@@ -61,7 +65,8 @@ impl World {
         process.waiting_gets.get(&get).is_some_and(|read_end| *read_end >= self.now)
     }
 
-    /// If the message is a reply that must wait for the disk, notes that and returns until when.
+    /// If the message is a reply that must wait for the disk, records its get as waiting, and
+    /// returns the time at which the reply may leave.
     #[inline]
     pub(super) fn hold_reply(&mut self, envelope: &Envelope) -> Option<Time> {
         let read_end = self.poll_disk_read(envelope)?;
@@ -82,8 +87,8 @@ impl World {
     /// Returns the end of the disk read for which a message must wait, if there is one. Forgets the
     /// read once it has ended.
     ///
-    /// Every reply with that value waits, although the node has cached it already. Otherwise a
-    /// second get would overtake a slow disk.
+    /// The node caches the value as soon as it handles the first get. A second get of that key hits
+    /// the cache, but its reply must wait too, or it would leave before the disk read has ended.
     #[inline]
     fn poll_disk_read(&mut self, envelope: &Envelope) -> Option<Time> {
         let Body::Answer(Ok(Reply::Value { token, .. })) = envelope.body else { return None };

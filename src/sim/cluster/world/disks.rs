@@ -1,5 +1,9 @@
 //! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects
 //! its faults.
+//!
+//! Each simulated machine has a *boot id*, which changes with every power loss. A node that finds
+//! another boot id in its WAL knows that it may have lost writes that were not fsynced. The ids are
+//! derived from counts of the power losses, which are saved in the file [`Note::Boots`].
 
 mod damage;
 
@@ -24,7 +28,8 @@ pub(crate) struct ClusterDir {
     disks: BTreeMap<String, Arc<FaultyDisk>>,
     /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
-    /// The number of directory changes that power losses have undone; `None` while they undo none.
+    /// The number of unsynced directory changes, such as new files, that power losses have undone.
+    /// It is `None` until [`ClusterDir::make_names_volatile`] turns this fault on.
     lost_names: Option<u64>,
     /// Draws the damage that power losses and bit rot do.
     crash_rng: Rng,
@@ -39,8 +44,8 @@ impl ClusterConfig {
 }
 
 impl ClusterDir {
-    /// Opens `backing`, and returns the names of its node directories. Its `replicas` and `vnodes`
-    /// override `config`.
+    /// Opens `backing`, and also returns the names of its node directories. An existing directory
+    /// overwrites the `replicas` and `vnodes` in `config` with its own.
     pub(crate) fn open(
         config: &mut ClusterConfig,
         backing: Backing,
@@ -81,9 +86,9 @@ impl ClusterDir {
 
     /// Reads the number of power losses of each node in earlier sessions.
     ///
-    /// If the note is missing or corrupt, the numbers are derived from `logged_boot_ids`, the boot
-    /// id in each node's log. The nodes keep these ids only if the directory `was_closed` with all
-    /// of them up. Otherwise any node may have lost power, so each gets a new one.
+    /// If their file is missing or corrupt, the numbers are derived from `logged_boot_ids`, the
+    /// boot id in each node's WAL. If the directory `was_closed` with all nodes up, each node keeps
+    /// its boot id. Otherwise any node may have lost power, so each gets a new boot id.
     pub(crate) fn load_power_losses<'a>(
         &mut self,
         logged_boot_ids: impl Iterator<Item = (&'a str, u128)>,
@@ -96,16 +101,18 @@ impl ClusterDir {
 
         self.power_losses.clear();
         for (name, boot_id) in logged_boot_ids {
-            // A boot id is one more than the count, so the full id counts one further power loss.
+            // A boot id is the count plus one. So `boot_id - 1` keeps the id, and a count of
+            // `boot_id` gives the next id.
             let count = if was_closed { (boot_id as u64).wrapping_sub(1) } else { boot_id as u64 };
             self.power_losses.insert(name.to_owned(), count);
         }
-        // The cluster must open on a full disk. The next session then makes the same assumption.
+        // Ignore an error, because the cluster must open even on a full disk. The next session then
+        // derives the numbers again.
         let _ = self.save_power_losses();
         Ok(())
     }
 
-    /// Writes the note, durably. Each line holds a name and the number of its power losses.
+    /// Saves the numbers of power losses durably, one line per node: `node1 2`.
     pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
         let lines = self.power_losses.iter().map(|(name, count)| format!("{name} {count}\n"));
         self.directory.write_checked_note(Note::Boots, &lines.collect::<String>())
@@ -179,6 +186,7 @@ impl ClusterDir {
         self.recover_image(&FaultyDisk::new(self.disk()), name, options).map(|(store, _)| store)
     }
 
+    /// Opens a store on a copy of the node's synced bytes, so that its real files stay unchanged.
     fn recover_image(
         &self,
         disk: &FaultyDisk,

@@ -1,4 +1,8 @@
 //! The events of the simulation.
+//!
+//! A `generation` counts the starts of a node's process. If the node has restarted since an event
+//! was scheduled, the generation differs and the event is ignored. A *trap* is a fault that waits
+//! for a chosen message or fsync.
 
 use kvsim_core::protocol::envelope::{Envelope, OperationId};
 use kvsim_core::types::{Duration, NodeId};
@@ -8,15 +12,15 @@ use crate::api::workload::WorkloadRequest;
 /// An entry of the event queue.
 #[derive(Debug)]
 pub enum SimEvent {
-    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same
-    /// in a duplicate.
+    /// A message reaches its receiver. It `is_damaged` if the network has corrupted it, which the
+    /// receiver is not told. `number` identifies the message, and is the same in a duplicate.
     ///
     /// The box costs less than moving a large envelope into the queue and out again.
     Arrive { envelope: Box<Envelope>, is_damaged: bool, number: u64 },
-    /// A node has done the work that was [charged](super::capacity) for a request, or for its
-    /// reply.
+    /// A node of limited [capacity](super::capacity) has spent the time that a request, or the
+    /// reply to it, costs.
     Served { node: NodeId },
-    /// The disk has finished a commit. A process of a later generation ignores it.
+    /// The disk has finished a commit: a write of the node's WAL, perhaps with an fsync.
     Committed { node: NodeId, generation: u64 },
     /// The disk has [read](super::disk_reads) the value for which this reply has waited.
     DiskRead { envelope: Box<Envelope>, number: u64 },
@@ -32,7 +36,7 @@ pub enum SimEvent {
     ClientTimeout(OperationId),
     /// A client's request reaches a coordinator that was paused.
     ClientRequest { node: NodeId, operation: OperationId },
-    /// A simulated client sends the next attempt of this request, or else begins a new one.
+    /// A simulated client retries this request, or with `None` begins a new one.
     ClientTurn(Option<Box<WorkloadRequest>>),
     /// An interval of the simulated clients' report ends.
     ClientInterval,

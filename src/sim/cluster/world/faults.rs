@@ -68,7 +68,8 @@ pub struct Faults {
     pub(crate) lowest_skew: i64,
     /// The highest such offset, at least 0.
     pub(crate) highest_skew: i64,
-    /// The time from which no version or clock is ahead because of a skew that has ended.
+    /// The time at which the skews that have ended lose their effect. Until then, versions from a
+    /// clock that was ahead may still lie in the future.
     pub(crate) skew_effects_end: Time,
     /// The last time at which a clock was set back.
     pub clock_set_back: Time,
@@ -110,7 +111,8 @@ struct PausedInbox {
     messages: usize,
 }
 
-/// A message that arrives `delay` after its `receiver` has left `term`.
+/// A message that a trap holds back. It arrives `delay` after its `receiver` has entered a later
+/// election term than `term`.
 #[derive(Debug)]
 struct HeldMessage {
     receiver: NodeId,
@@ -188,8 +190,8 @@ impl Faults {
 
     /// Replaces the clock offset of a node. An offset of 0 ends the skew.
     fn set_skew(&mut self, node: NodeId, us: i64, now: Time) {
-        // The versions from the old clock stay ahead until the other clocks have reached its last
-        // reading.
+        // The versions from the old clock stay in the future until virtual time reaches that
+        // clock's last reading. Other clocks follow such versions by up to `MAX_AHEAD`.
         if let Some(old_us) = self.skew.remove(&node) {
             let last_reading = now + Duration::from_micros(old_us.max(0).unsigned_abs());
             self.skew_effects_end = self.skew_effects_end.max(last_reading + MAX_AHEAD);
@@ -400,7 +402,8 @@ impl World {
 
     /// Implements [`Rig::skew_all`](crate::cluster::Rig::skew_all).
     pub(crate) fn skew_all(&mut self, us: i64, sink: &mut impl Sink) {
-        for id in self.hosts.ids_where(|_, _| true) {
+        let ids: Vec<NodeId> = self.hosts.ids().copied().collect();
+        for id in ids {
             self.set_clock(id, us, sink);
         }
     }
@@ -486,6 +489,7 @@ impl World {
 
         self.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", true, sink);
+        // A paused coordinator cannot time its requests out, so its clients need their own timers.
         self.clients.orphan(id, self.now, &mut self.queue);
         Ok(self.fault_report(Fault::Pause { node: name.to_owned() }, true))
     }
@@ -514,7 +518,8 @@ impl World {
         let Some(node) = event.node() else { return };
         let Some(inbox) = self.faults.paused.get_mut(&node) else { return };
 
-        // Only network messages can be lost. The node would never get a lost timer or commit again.
+        // Only network messages count towards the limit. Timers and commits must not be dropped,
+        // because nothing would repeat them.
         if event.is_in_flight() {
             if inbox.messages >= MAX_WAITING {
                 self.discard(event, sink);
@@ -585,8 +590,9 @@ impl World {
         Ok(())
     }
 
-    /// Springs the first trap that waits for this message, and returns the message's fate. Without
-    /// a trap, the message arrives after `delay`.
+    /// Counts a message at the traps of its sender and receiver. If one *springs*, because this is
+    /// the message that it waits for, applies its effect. Otherwise the message arrives after
+    /// `delay`.
     pub(crate) fn spring_trap(
         &mut self,
         envelope: &Envelope,
@@ -602,7 +608,7 @@ impl World {
         match trap.effect {
             TrapEffect::Lose => TrapFate::Lost,
             TrapEffect::Delay(extra_delay) => TrapFate::Arrives(delay + extra_delay),
-            // A node that is down has no term.
+            // A held message waits for its receiver's next term, but a node that is down has none.
             TrapEffect::Hold(_) if self.hosts.is_down(envelope.to) => TrapFate::Arrives(delay),
             TrapEffect::Hold(extra_delay) => TrapFate::Held(extra_delay),
             TrapEffect::Repeat(extra_delay) => {
@@ -827,8 +833,8 @@ impl World {
         disturbances
     }
 
-    /// Returns the time since which the network has been reliable and no slow commit has run;
-    /// `None` during a fault.
+    /// Returns the time since which no fault has changed and no slow commit has run. Returns `None`
+    /// while the network is unreliable or corrupts gossip.
     pub(crate) fn network_sound_since(&self) -> Option<Time> {
         let is_sound = self.network.is_reliable() && self.network.damage_rate() <= 0.0;
         if !is_sound {

@@ -19,8 +19,8 @@ use super::queue::EventId;
 ///
 /// # Invariants
 /// - It runs at most one process, and is down exactly while `process` is `None`.
-/// - `generation` grows by one with each start. A timer or a commit carries the generation that
-///   scheduled it, and has no effect on another.
+/// - `generation` grows by one with each start. A scheduled event, such as a timer or the end of a
+///   disk commit, carries the generation of its process, and has no effect on a later process.
 /// - A process that ends is dropped with all its memory and its queued requests. The disk stays.
 /// - `in_flight` is at most `MAX_IN_FLIGHT`: a request beyond that is refused before anything is
 ///   sent.
@@ -28,7 +28,7 @@ use super::queue::EventId;
 pub(crate) struct Host {
     pub(crate) name: Arc<str>,
     pub(crate) process: Option<HostProcess>,
-    /// Counts the processes started here. A process ignores the events of earlier generations.
+    /// The number of processes started here.
     pub(crate) generation: u64,
     /// The last backup: the epoch of the node's topology then, and the contents of each file.
     pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
@@ -44,7 +44,7 @@ pub(crate) struct Host {
     pub(crate) has_lost_unnoticed: bool,
     /// The end of its log before its last crash.
     pub(crate) crashed_log: Option<CrashedWal>,
-    /// The bytes that the start of its process has cut off its log.
+    /// The torn write that recovery cut off the end of its log at the last start.
     pub(crate) torn: Option<TornTail>,
     /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(crate) is_retiring: bool,
@@ -56,16 +56,17 @@ pub(crate) struct Host {
     pub(crate) in_flight: usize,
 }
 
-/// The end of a log just before a crash. The files cannot tell afterwards which records are gone.
+/// The end of a log just before a crash. The simulator keeps it to show which records the crash has
+/// lost, because the files cannot tell afterwards.
 #[derive(Debug)]
 pub(crate) struct CrashedWal {
     pub(crate) at: Time,
     pub(crate) is_power_loss: bool,
-    /// The sequence number of the last record, even if that was only staged.
+    /// The sequence number of the last record, even if that was still only in memory.
     pub(crate) appended: u64,
-    /// The last records, if the crash can take any.
+    /// The last records, if the crash may have lost any.
     pub(crate) records: Vec<Record>,
-    /// The sequence number of the last record that the next start has found.
+    /// The sequence number of the last record that survived. `None` until the node starts again.
     pub(crate) recovered: Option<u64>,
 }
 

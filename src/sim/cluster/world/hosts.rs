@@ -1,5 +1,9 @@
 //! All hosts of a cluster, and what can be seen on them: names, processes, beliefs and data.
 //!
+//! A *host* is a simulated machine with its disk. A node is *up* while its host runs a *process*.
+//! The process has a replica, which stores the data, and an *agent*, which runs gossip and
+//! elections. A node's *log* is its WAL.
+//!
 //! These queries take no virtual time and change nothing. A query that also needs the clock, the
 //! committed topology or the faults belongs to the [`World`](super::World).
 
@@ -107,6 +111,7 @@ impl Hosts {
         nodes.into_iter().map(|node| self.name(*node)).collect()
     }
 
+    /// Like [`Hosts::name`], but shares the string instead of copying it.
     pub(crate) fn shared_name(&self, node: NodeId) -> NodeName {
         self.names.get(&node).cloned().unwrap_or_else(|| self.name(node).into())
     }
@@ -127,7 +132,8 @@ impl Hosts {
         self.names_of(self.ids().filter(|id| self.is_down(**id)))
     }
 
-    /// Returns the names of the nodes that a forced removal has given up, and not removed yet.
+    /// Returns the names of the nodes that a forced removal has abandoned for good, but that have
+    /// not left the ring yet.
     pub(crate) fn given_up(&self) -> Vec<String> {
         self.names_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
     }
@@ -146,8 +152,8 @@ impl Hosts {
         if self.is_down(id) { Err(Error::NodeDown { label: name.to_owned() }) } else { Ok(id) }
     }
 
-    /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that
-    /// does not serve.
+    /// Finds the coordinator that a client names with `--via`. Returns E133 for a node that is
+    /// unknown or has left the ring, and E136 for one that is down or does not serve clients.
     pub(crate) fn find_coordinator(&self, name: &str) -> Result<NodeId, Error> {
         let id = self.find(name)?;
         match self.get(id) {
@@ -159,7 +165,7 @@ impl Hosts {
         }
     }
 
-    /// Returns the error for a command that the rules of administration refuse.
+    /// Converts the rejection of an admin command into an error with node names instead of ids.
     pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
         outcome::rejected(rejection, &|node| self.name(node))
     }
@@ -176,7 +182,7 @@ impl Hosts {
         self.get_mut(id)?.process.as_mut()
     }
 
-    /// Returns the process of a node, unless it has been killed or replaced since `generation`.
+    /// Returns the process of a node if it is still the one with the start number `generation`.
     pub(crate) fn same_process(&self, id: NodeId, generation: u64) -> Option<&HostProcess> {
         let host = self.get(id)?;
         if host.generation == generation { host.process.as_ref() } else { None }
@@ -217,8 +223,8 @@ impl Hosts {
         Some(self.process(id)?.replica().store())
     }
 
-    /// Returns true if a node is up and its log has not failed. The table of a failed log has
-    /// entries that are on no disk.
+    /// Returns true if a node is up and its log has not failed. After a failure, the store's memory
+    /// may have entries that never reached the disk.
     pub fn is_readable(&self, node: NodeId) -> bool {
         self.store(node).is_some_and(|store| store.failure().is_none())
     }
@@ -241,8 +247,9 @@ impl Hosts {
 
     /// Returns E120 if every node that is up has a full disk. Then no node can take a write or
     /// vote.
-    pub(crate) fn check_room(&self) -> Result<(), Error> {
-        if self.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
+    pub(crate) fn check_disk_space(&self) -> Result<(), Error> {
+        let is_up_with_space = |host: &Host| host.process.is_some() && host.full_disk().is_none();
+        if self.values().any(is_up_with_space) {
             return Ok(());
         }
 
@@ -256,7 +263,7 @@ impl Hosts {
         self.processes().map(|(_, process)| process.replica().store().log_bytes()).sum()
     }
 
-    /// Returns true if a node is up and has a backup with its present topology.
+    /// Returns true if a node is up, and its last backup was taken under its present topology.
     pub fn has_current_backup(&self, name: &str) -> bool {
         let Ok(id) = self.find(name) else { return false };
         let Some(Host { backup: Some((epoch, _)), process: Some(process), .. }) = self.get(id)
@@ -289,8 +296,8 @@ impl Hosts {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
     }
 
-    /// Returns the health of a member. The operator sees its true state, so it is never only
-    /// suspected.
+    /// Returns the health of a member as the simulator's operator sees it. The operator knows
+    /// whether the node is up, so the node is never a mere suspect.
     pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
         MemberHealth {
             is_up: !self.is_down(id),
@@ -319,7 +326,8 @@ impl Hosts {
         Some(self.process(node)?.replica().topology())
     }
 
-    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+    /// Returns true if a ring change is making `node` a replica of `key`, and has not finished
+    /// copying the data. This goes by the topology that `node` has adopted.
     pub fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
         let Some(topology) = self.topology_at(node) else { return false };
         matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
@@ -330,8 +338,8 @@ impl Hosts {
 
 /// Keys and versions.
 impl Hosts {
-    /// Returns the version of `key` on a running node, and true if it is in the log and not only
-    /// staged.
+    /// Returns `(version, is_written)` for `key` on a running node. `is_written` is false while the
+    /// entry is only *staged*: buffered in memory, and not yet written to the log.
     pub fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
         let store = self.store(node)?;
         let lookup = store.version(store.epoch(), key).ok()?;
@@ -368,7 +376,7 @@ impl Hosts {
 
     /// Calls `visit` with every entry of a node that is up, in the order of its log. It bypasses
     /// the cache and the counters.
-    pub(crate) fn each_version(
+    pub(crate) fn each_entry(
         &self,
         id: NodeId,
         visit: &mut dyn FnMut(Key, Entry),

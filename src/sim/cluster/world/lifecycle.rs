@@ -31,7 +31,8 @@ use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
 impl World {
-    /// Ends the process of a node that is up. Its files stay as they are, unless it has bit rot.
+    /// Ends the process of a node that is up. Its files stay as they are, unless it has bit rot: a
+    /// flipped bit that so far only the node's reads have seen.
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         let Some((file, offset, bit)) = self.take_rot(id) else {
             self.crash_process(id, crash, sink);
@@ -46,6 +47,7 @@ impl World {
         sink.observe(self, Observation::Damaged { node: id, damage: DiskCorruption::Rot });
     }
 
+    /// Notes that a node's disk is about to be corrupted.
     fn begin_damage(&mut self, id: NodeId, sink: &mut impl Sink) {
         sink.observe(self, Observation::Damaging(id));
         if let Some(host) = self.hosts.get_mut(id) {
@@ -61,6 +63,7 @@ impl World {
         self.end_process(id, sink);
         sink.observe(self, Observation::Crashed { node: id, crash });
 
+        // Drop the events that waited for a paused process, and let its clients time out.
         self.discard_deferred(id, sink);
         self.clients.orphan(id, self.now, &mut self.queue);
     }
@@ -69,11 +72,12 @@ impl World {
     pub(crate) fn cut_power(&mut self, id: NodeId, sink: &mut impl Sink) -> Result<u64, Error> {
         self.crash(id, Crash::PowerLoss, sink);
         let unsynced_bytes = self.dir.cut_power(&self.hosts.name(id))?;
+        // Cutting the power has cleared the disk's injected fault, so put it back.
         self.apply_disk_fault(id);
         Ok(unsynced_bytes)
     }
 
-    /// Implements [`Rig::back_up`](crate::cluster::Rig::back_up).
+    /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
     pub(crate) fn back_up(&mut self, name: &str) -> Result<(), Error> {
         let id = self.hosts.find_running(name)?;
         let image = self.dir.disk_of(name).durable_image(name);
@@ -112,8 +116,8 @@ impl World {
         result.map_err(|error| StorageError::writing(name, &error).into())
     }
 
-    /// Notes that a node has restarted. Returns true if it has not detected that its disk was
-    /// corrupted.
+    /// Notes that a node has restarted. Returns true if its disk was corrupted and the node is
+    /// unaware of that.
     pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
         let Some(host) = self.hosts.get_mut(id) else { return false };
         let is_unaware = host.was_disk_damaged && !has_noticed_damage;
@@ -124,8 +128,8 @@ impl World {
             // have lost a vote.
             host.has_lost_unnoticed = true;
             if self.topology.record().voters == [id] {
-                // No other voter remembers the terms that it has led, so it may lead an earlier one
-                // next.
+                // The node is the only voter, so no other node remembers the terms that it has led.
+                // It may be elected in an earlier term next.
                 self.ready_term = 0;
             }
         }
@@ -156,8 +160,9 @@ impl World {
     /// Returns the configuration of a node that starts from its log alone.
     pub(crate) fn node_config(&mut self, id: NodeId, name: &str) -> NodeConfig {
         let generation = self.hosts.get(id).map_or(0, |host| host.generation);
-        // Generations begin anew in each session. With an earlier run's random numbers, a node
-        // could repeat its versions.
+        // The name of the stream seeds the node's random numbers. It must differ for each start,
+        // or the node could repeat its versions. `generation` counts only this session's starts, so
+        // a reopened cluster adds where its logs ended.
         let stream = match self.reopened_after {
             Some((time, term)) => {
                 format!("start {generation} of node {} after {} in term {term}", id.0, time.0)
@@ -186,7 +191,8 @@ impl World {
         }
     }
 
-    /// Opens a node on its disk and runs it on its host. Its first outputs stay queued.
+    /// Opens a node on its disk and runs it on its host. The caller must handle the node's first
+    /// outputs.
     pub(crate) fn start_process(
         &mut self,
         config: NodeConfig,
@@ -195,6 +201,7 @@ impl World {
     ) -> Result<RecoveredState, Error> {
         let id = config.id;
         let now = self.now;
+        // Injected read faults apply only while the node's own code runs.
         self.expose_reads(id, true);
         let opened = Node::open(config, &self.time_at(id), cache);
         self.expose_reads(id, false);
@@ -230,15 +237,15 @@ impl World {
         self.empty_queue(id, sink);
     }
 
-    /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside
-    /// during recovery. Returns notes for the operator.
+    /// Stops the nodes that the topology no longer names, and removes their files. Returns notes
+    /// for the operator.
     pub(crate) fn remove_former_members(&mut self, sink: &mut impl Sink) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
         let former_members = self.hosts.ids_where(|id, _| self.topology.name(id).is_none());
 
         // The files of the last node must stay until the directory records that it has no nodes.
-        // Otherwise the next opening would ask for them.
+        // Otherwise the next opening would report them as missing.
         let is_recorded = self.dir.directory.set_has_nodes(has_nodes).is_ok();
         let may_delete = has_nodes || is_recorded;
 
@@ -259,7 +266,8 @@ impl World {
         notes
     }
 
-    /// Implements [`SessionControl::sync_host`](crate::cluster::SessionControl::sync_host).
+    /// Fsyncs the files on the real machine that runs the simulator. The simulated disks do not
+    /// count this as an fsync.
     pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
         if self.config.sync == SyncPolicy::Never {
             return Ok(());
@@ -310,8 +318,8 @@ impl World {
         // If an append fails, the sync reports it.
         let _ = store.log_clock(self.now);
         let sealed = store.sync().and_then(|()| {
-            // The close record says that everything before it is synced, so it needs a sync on both
-            // sides.
+            // The close record says that everything before it is synced, so it comes after a sync.
+            // Another sync makes the close record itself durable.
             let _ = store.log_close(self.now + Duration::from_micros(1));
             store.sync()
         });
@@ -319,12 +327,14 @@ impl World {
         if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
-    /// Saves how far each log is synced, so that the next opening can detect a log that was rolled
-    /// back. A failure is not an error: with older marks, fewer rollbacks are detected.
+    /// Saves each log's *mark*, the position up to which it is synced. If the next opening finds a
+    /// log behind its mark, the log was rolled back. Failures are ignored, because older marks only
+    /// detect fewer rollbacks.
     pub(crate) fn save_marks(&self) {
         let directory = &self.dir.directory;
-        // A read error costs at most the marks of the nodes that are down. If it lasts,
-        // `update_note` fails too and leaves the file alone, and the next opening reports it.
+        // If the file cannot be read, at most the marks of the nodes that are down are lost. If the
+        // error persists, `update_note` fails too and leaves the file for the next opening to
+        // report.
         let saved_text = directory.read_note(Note::Marks).unwrap_or_default();
         let mut marks = Witness::from_text(&saved_text);
 
@@ -339,7 +349,8 @@ impl World {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Notes where and when the logs end. The cluster must write nothing afterwards.
+    /// Writes the shutdown marker, which says where and when the logs end. The cluster must write
+    /// nothing afterwards.
     pub(crate) fn note_closed(&self) {
         // Without nodes there is nothing to resume.
         if self.hosts.is_empty() {

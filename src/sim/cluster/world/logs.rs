@@ -21,7 +21,8 @@ impl ClusterDir {
 }
 
 impl Host {
-    /// Remembers the end of the log of a node that is about to crash.
+    /// Remembers the records that a node's imminent crash may destroy, so that the `log` command
+    /// can show the lost ones afterwards.
     pub(super) fn remember_log(&mut self, crash: Crash, now: Time, dir: &ClusterDir) {
         let Some(process) = &self.process else { return };
         let store = process.replica().store();
@@ -29,7 +30,8 @@ impl Host {
 
         let is_power_loss = crash == Crash::PowerLoss;
         let mut records = Vec::new();
-        // A kill leaves the files as they are.
+        // Any crash loses the staged records, which are only in memory. A power loss can also take
+        // records that are written but not fsynced, so read those back from the files.
         if is_power_loss && progress.synced < progress.written {
             let identity = dir.directory.wal_identity(&self.name);
             let written = WalFollower::default().read(&*dir.disk(), &identity, MAX_RECORDS);
@@ -48,11 +50,12 @@ impl Host {
         self.torn = None;
     }
 
-    /// Notes what a start has found in the log.
+    /// Notes how much of the log has survived the last crash, when the node starts again.
     pub(super) fn note_recovery(&mut self, log: &WalRecovery) {
         self.torn = log.torn;
 
-        // The crash is not to blame for corruption, which the start reports by itself.
+        // If the log was corrupt or lacked a segment, do not blame the crash for the missing
+        // records. The start reports that damage by itself.
         if log.set_aside.is_some() || log.lacks_end {
             self.crashed_log = None;
         }

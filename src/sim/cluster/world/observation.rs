@@ -5,7 +5,21 @@
 //!
 //! Observations are not buffered, because observers also inspect the world and must see its state
 //! at that moment. Where the state before a step matters, there is a pair, such as `Crashing` and
-//! `Crashed`.
+//! `Crashed`. Pairs can nest. The arrival of a message, for example, is observed as:
+//!
+//! ```text
+//! Stepping               before the next event is taken from the queue
+//!   Playing              unless the event is dropped or deferred
+//!     Receiving
+//!     Received
+//!     Sent, Reported..   the node's outputs
+//!   Played
+//! Stepped
+//! ```
+//!
+//! A *host* is a simulated machine with its disk, and a *process* is one run of a node on it. A new
+//! node is observed as `HostAdded`, `ProcessStarted`, then `Created`. A *change* is a task that the
+//! leader runs, such as a join, a removal or a repair.
 
 use kvsim_core::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use kvsim_core::protocol::agent::LeaderTask;
@@ -32,7 +46,7 @@ pub(crate) trait Sink {
 /// Something that happens in the world.
 #[derive(Clone, Copy, Debug)]
 pub enum Observation<'a> {
-    /// Time is about to move.
+    /// Time is about to move, to the next event or to the end of a wait.
     Stepping,
     /// The next event has been run, deferred or dropped.
     Stepped,
@@ -47,8 +61,8 @@ pub enum Observation<'a> {
     Duplicated(&'a Envelope),
     /// A message does not reach its receiver.
     Lost { envelope: &'a Envelope, number: u64, cause: LossCause },
-    /// A message is about to be given to its receiver. If `is_trusted` is false, the receiver will
-    /// ignore its content.
+    /// A message is about to be given to its receiver. It `is_damaged` if the network has corrupted
+    /// it. Unless it `is_trusted`, the receiver will ignore its content.
     Receiving { envelope: &'a Envelope, number: u64, is_damaged: bool, is_trusted: bool },
     /// The node has handled that message. Its outputs have not left yet.
     Received(NodeId),
@@ -83,9 +97,9 @@ pub enum Observation<'a> {
     ProcessEnding(NodeId),
     /// The process has ended, with its final hint counts.
     ProcessEnded { node: NodeId, hints: &'a HintCounts },
-    /// A new node has started.
+    /// A new node has started for the first time, with an empty WAL.
     Created(&'a Member),
-    /// A node has started during cluster recovery.
+    /// A node has started because the cluster was reopened from its data directory.
     Recovered { node: NodeId, log: &'a WalRecovery },
     /// A node has restarted. It `is_unaware` if its disk is corrupt and it has not noticed.
     Restarted { node: NodeId, log: &'a WalRecovery, is_unaware: bool },
@@ -113,13 +127,13 @@ pub enum Observation<'a> {
     },
     /// The clock of a node steps back.
     ClockSetBack(NodeId),
-    /// A message or an fsync has triggered a trap.
+    /// A message or an fsync has triggered a *trap*: a fault that was waiting for that event.
     TrapSprung { node: NodeId, trap: &'a Trap },
     /// A trap has killed its node.
     TrapKilled,
 
-    /// The operator has added the first node to an empty cluster, or started the only node on a WAL
-    /// that lost records.
+    /// Election terms start over, because the operator has added the first node to an empty
+    /// cluster, or started the only node on a WAL that lost records.
     Founded,
     /// This node has appointed new voters, as the operator asked it to.
     VotersAppointed(NodeId),
@@ -138,7 +152,7 @@ pub enum Observation<'a> {
         outcome: &'a ChangeOutcome,
         started: Time,
     },
-    /// A forced removal is complete, and these nodes' data is about to be written off.
+    /// A forced removal is complete, and these nodes' data is about to be recorded as lost.
     WritingOff(&'a [NodeId]),
     /// A join or a removal is complete, and its report is ready.
     Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
@@ -192,7 +206,7 @@ pub enum Crash {
 pub enum ChangeOrigin {
     /// The operator has asked for this change.
     Operator(Change),
-    /// The leader has found it in the topology, and no job knows of it.
+    /// A new leader has found it unfinished in the topology, and no admin command waits for it.
     Resumed,
     /// The leader has begun this task on its own.
     Task(LeaderTask),

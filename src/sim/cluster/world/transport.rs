@@ -1,5 +1,14 @@
 //! Carries out the outputs of nodes: sends messages through the network, and schedules commits and
 //! timers.
+//!
+//! A message takes this path. The parts in brackets are waits that most messages skip.
+//!
+//! ```text
+//! send -> [disk read] -> transmit -> `Arrive` event -> deliver -> [receiver's queue] -> receive
+//! ```
+//!
+//! `send` gives each message a serial `number`, by which the observers follow it. Commits and
+//! timers carry the `generation` of their process, so that they do nothing after a restart.
 
 use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
@@ -23,6 +32,7 @@ impl World {
         act: impl FnOnce(&mut Node, &Now) -> T,
     ) -> Option<T> {
         let now = self.time_at(id);
+        // Injected read faults apply only while the node's own code runs.
         self.expose_reads(id, true);
         let result = self.hosts.process_mut(id).map(|process| act(&mut process.node, &now));
         self.expose_reads(id, false);
@@ -32,6 +42,7 @@ impl World {
     /// Schedules the next commit and the next timer of a node whose outputs have all been carried
     /// out.
     pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
+        // The node may have entered a new term, for which a trap holds a message back.
         self.release_in_new_term(id);
 
         let Some(host) = self.hosts.get_mut(id) else { return };
@@ -46,7 +57,7 @@ impl World {
         if process.timer.is_some_and(|timer| timer.at() <= self.now) {
             return;
         }
-        // The node counts in monotonic time, and the queue in virtual time.
+        // The node counts in monotonic time, which is `BOOTED_BEFORE` ahead of virtual time.
         let wake_at = process.node.wake_at() - BOOTED_BEFORE;
         // A timer in the same microsecond could keep time from moving.
         let at = wake_at.max(self.now + Duration::from_micros(1));
@@ -91,8 +102,8 @@ impl World {
         ends
     }
 
-    /// Completes a commit, which releases the replies that waited for it. Returns false if there
-    /// was none left.
+    /// Completes a commit, which releases the replies that waited for it. Returns false if its
+    /// process is gone, or has no commit running.
     pub(crate) fn finish_commit(
         &mut self,
         id: NodeId,
@@ -122,7 +133,7 @@ impl World {
         true
     }
 
-    /// Sends a message, as soon as the disk has read the value in it.
+    /// Sends a message. A reply whose value has to be read from disk first waits for that read.
     pub(crate) fn send(&mut self, envelope: Box<Envelope>, sink: &mut impl Sink) {
         self.last_message += 1;
         let number = self.last_message;
@@ -135,7 +146,7 @@ impl World {
         }
     }
 
-    /// Releases a reply that has waited for the disk, unless the run of its sender has ended.
+    /// Releases a reply that has waited for the disk, unless its sender's process has ended.
     pub(crate) fn finish_disk_read(
         &mut self,
         envelope: Box<Envelope>,
@@ -159,6 +170,7 @@ impl World {
             return;
         }
 
+        // Optionally make the message's fate independent of earlier random draws.
         if self.test_options.draws_per_message {
             let [subject, version] = identity(&envelope);
             let facts = [self.now.0, from.0.into(), to.0.into(), subject, version];
@@ -240,7 +252,7 @@ impl World {
             }
         }
 
-        // A node's message to itself never leaves its memory, so it cannot reach the next run.
+        // A node's message to itself never leaves its memory, so it dies with its process.
         if is_down || (!envelope.travels() && self.hosts.has_sender_ended(&envelope)) {
             self.report_loss(&envelope, number, LossCause::Dropped, sink);
             return false;
@@ -254,7 +266,8 @@ impl World {
         true
     }
 
-    /// Lets a node that is up handle a message.
+    /// Lets a node that is up handle a message. If it is a get that misses the cache, a disk read
+    /// begins.
     #[inline]
     pub(super) fn receive(
         &mut self,
@@ -303,8 +316,9 @@ impl World {
     }
 }
 
-/// Distinguishes messages sent on the same link in the same microsecond. Operation ids are
-/// unsuitable, because they change when an earlier operation is removed.
+/// Returns a message's subject and version counter, which distinguish it from others on the same
+/// link in the same microsecond. Operation ids are unsuitable, because they change when a campaign
+/// shrinks a failing run by removing an earlier operation.
 fn identity(envelope: &Envelope) -> [u64; 2] {
     let subject = match (&envelope.body, envelope.request_id) {
         (_, RequestId::Change { id, .. }) => id,

@@ -1,20 +1,25 @@
 //! Finds the stale reads and the lost increments of a counter, in O(n log n).
 //!
 //! A *counter* is a key whose increments all add at least 1, and begin after its other writes have
-//! ended. From then on its value never decreases, and no two increments cover the same number. This
-//! holds even with indeterminate increments, so two operations are enough to prove a loss.
+//! ended. An increment from 3 to 5 *covers* the numbers 4 and 5. Two rules then hold, even with
+//! indeterminate increments, so two operations are enough to prove an anomaly:
+//!
+//! - The value never *falls*. If one operation has left 5, an operation that begins after its end
+//!   cannot find 4.
+//! - No number is *repeated*. If two increments both cover 5, one of them is lost.
 
 use super::{Evidence, KeyFindings};
 use crate::history::register::{Access, running_max};
 
-/// Returns the anomalies of a key, or `None` if it is not a counter.
+/// Returns the anomalies of a key, or `None` if it is not a counter. `last_read` is the key's final
+/// read, if it has succeeded.
 pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Option<KeyFindings> {
     let increments = || accesses.iter().filter(|access| access.adds.is_some());
     let first_start = increments().map(|increment| increment.start).min()?;
     let other_writes =
         accesses.iter().filter(|access| access.adds.is_none() && access.writes.is_some());
     let last_write_end = other_writes.map(|write| write.end).max().unwrap_or(0);
-    let only_grows = increments().all(|increment| increment.adds >= Some(1));
+    let only_grows = increments().all(|increment| increment.adds.is_some_and(|adds| adds >= 1));
     if last_write_end >= first_start || !only_grows {
         return None;
     }
@@ -57,19 +62,22 @@ fn find_falls(steps: &mut [Step], findings: &mut KeyFindings) -> Option<[Access;
         steps.iter().copied().filter(|step| step.access.adds.is_some()).collect();
     let highest_sums = running_max(increments.iter().map(|step| step.to));
     for read in steps.iter().filter(|step| step.access.adds.is_none()) {
-        if let Some([newer, _]) = first_above(&increments, &highest_sums, read) {
+        if let Some([newer, _]) = find_fall_to(&increments, &highest_sums, read) {
             findings.stale.push((read.access.index, newer.index));
         }
     }
 
     // Any two steps can prove a decrease, including two reads.
     let highest = running_max(steps.iter().map(|step| step.to));
-    steps.iter().find_map(|step| first_above(steps, &highest, step))
+    steps.iter().find_map(|step| find_fall_to(steps, &highest, step))
 }
 
-/// Finds the first of `steps` that counted beyond the value which `later` found. Returns both if it
-/// ended before `later` began. `steps` are sorted by end, and `highest` is their running maximum.
-fn first_above(steps: &[Step], highest: &[i64], later: &Step) -> Option<[Access; 2]> {
+/// Looks for a step that ended before `later` began, and left a higher value than `later` found.
+/// Returns the accesses of the first such step and of `later`.
+///
+/// `steps` are sorted by end, and `highest[i]` is the highest `to` in `steps[..=i]`. So a binary
+/// search finds the first step with a higher value. If that one ended too late, so did the rest.
+fn find_fall_to(steps: &[Step], highest: &[i64], later: &Step) -> Option<[Access; 2]> {
     let earlier = steps.get(highest.partition_point(|number| *number <= later.from))?;
     if earlier.access.end >= later.access.start {
         return None;
@@ -77,14 +85,15 @@ fn first_above(steps: &[Step], highest: &[i64], later: &Step) -> Option<[Access;
     Some([earlier.access, later.access])
 }
 
-/// Classifies increments as lost or kept. Returns two whose ranges overlap, if any.
+/// Classifies increments as lost or kept. Returns two that cover the same number, if any.
 fn find_losses(
     steps: &mut [Step],
     last_read: Option<&Access>,
     findings: &mut KeyFindings,
 ) -> Option<[Access; 2]> {
     let last_read = last_read.and_then(Step::from_access);
-    // This greedy order keeps as many increments as possible, so the loss count is a lower bound.
+    // Go through the increments by their result, and keep each that does not overlap the previous
+    // one. As in interval scheduling this keeps the most, so the loss count is a lower bound.
     steps.sort_by_key(|step| (step.to, std::cmp::Reverse(step.access.start)));
 
     let mut repetition = None;

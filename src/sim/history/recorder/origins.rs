@@ -1,8 +1,14 @@
 //! Accounts for values that a session read but never wrote.
 //!
-//! The first value read from a key may predate the session. A later value may come from another
-//! program, or from an earlier session's TTLs and indeterminate writes. If no outside cause is
-//! possible, the value stays in the history, so that the checker reports it.
+//! The checker assumes that each key begins empty, and that the history has all of its writes. On a
+//! key that the session shares with others, a correct store would then look faulty:
+//!
+//! - The first get returns 5, which was there before the session. The history gets an *initial*
+//!   write of 5.
+//! - A later get returns 7, which the session never wrote. This *foreign* value may come from
+//!   another program, or from an earlier session's indeterminate write. The history drops the key.
+//!
+//! If the key is not shared, it stays in the history, so that the checker reports the 7.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -20,8 +26,8 @@ pub enum Ownership {
     Inherited,
     /// The session has started the store. Other programs may write the keys that lack this prefix.
     Host(String),
-    /// Other programs use the keys that lack this prefix. They may also delete any of these at any
-    /// time.
+    /// The session has connected to a running store. Other programs use the keys that lack this
+    /// prefix, and may also delete such a key at any time.
     Guest(String),
 }
 
@@ -36,9 +42,11 @@ impl Ownership {
         }
     }
 
-    /// Prepends initial values to `operations`: for shared keys, or for all keys if the history
-    /// `begins_late`. Removes the shared keys that were changed externally, and returns them in
-    /// byte order.
+    /// Prepends initial writes to `operations`, and removes the shared keys that had a foreign
+    /// value. Returns the removed keys in byte order.
+    ///
+    /// If the history `begins_late`, because it was restarted during the session, keys that are not
+    /// shared may have initial values too.
     pub(super) fn explain_values(
         &self,
         operations: &mut Vec<RecordedOp>,
@@ -60,11 +68,13 @@ impl Ownership {
             if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
                 changed_keys.insert(key.clone());
             } else if values.iter().any(Option::is_some) {
+                // Only a key that may have begun with a value needs initial writes.
                 initial_values.extend(values.into_iter().map(|value| (key.clone(), value)));
             }
         }
 
-        // The initial writes overlap, so that any of them may win. That requires one client each.
+        // All initial writes start before the first one ends, so that any of a key's values may
+        // win. Overlapping operations need different clients, so each write gets a new one.
         let count = initial_values.len() as u64;
         let first_client =
             operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
@@ -86,14 +96,17 @@ impl Ownership {
         changed_keys.into_iter().collect()
     }
 
-    /// Returns a key's possible initial values: those observed by any operation that could have
-    /// been first.
+    /// Returns the values that a key may have begun with, where `None` means no value. These are
+    /// the values found by the successful operations that began before any other had ended. The set
+    /// is empty if those operations are all plain writes, which find nothing.
     fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
         let successes = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
-        let first_end = successes().map(|operation| operation.end).min();
+        let Some(first_end) = successes().map(|operation| operation.end).min() else {
+            return BTreeSet::new();
+        };
 
         let mut values = BTreeSet::new();
-        for operation in successes().filter(|operation| Some(operation.start) <= first_end) {
+        for operation in successes().filter(|operation| operation.start <= first_end) {
             // An increment does not tell 0 from no value. On a store that the session has started,
             // no value is likelier.
             if matches!(self, Ownership::Host(_)) && is_increment_from_zero(operation) {
@@ -105,8 +118,8 @@ impl Ownership {
         values
     }
 
-    /// Returns true if an operation observed a value that neither `initial` nor an attempted write
-    /// explains.
+    /// Returns true if one of a key's `operations` found a value, or the lack of one, that neither
+    /// the `initial` values nor the session's own attempted writes explain.
     fn has_foreign_value(
         &self,
         operations: &[&RecordedOp],
@@ -119,7 +132,9 @@ impl Ownership {
         let successes = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_write_end =
             successes().filter(|op| op.action.is_write()).map(|write| write.end).min();
+        let may_have_begun_empty = initial.contains(&None);
 
+        // Returns true if `value`, which `operation` found, is not foreign.
         let is_known = |operation: &RecordedOp, value: Option<Value>| {
             if written_values.contains(&value) {
                 return true;
@@ -130,15 +145,17 @@ impl Ownership {
                     || (has_unknown_sum && parse_integer(bytes).is_some());
             }
 
-            // The key had no value. For a guest, another program may have deleted it, unless the
-            // key began empty and no write had been acknowledged yet.
+            // The operation found no value, and the session never deleted the key. A guest blames
+            // another program, unless the key began empty and no write was acknowledged yet.
             if matches!(self, Ownership::Guest(_)) {
                 let is_before_writes = first_write_end.is_none_or(|end| operation.start < end);
-                return initial.contains(&None) && is_before_writes;
+                return may_have_begun_empty && is_before_writes;
             }
-            // If the first operation was a write, a missing value is a loss for the checker to
-            // report.
-            initial.is_empty() || initial.contains(&None)
+            // Any other session blames an outside cause, such as an earlier session's TTL, only if
+            // the key is known to have begun with a value. Otherwise the key stays in the history,
+            // so that the checker can report a lost write.
+            let began_with_write = initial.is_empty();
+            began_with_write || may_have_begun_empty
         };
 
         for operation in successes() {
@@ -154,6 +171,7 @@ impl Ownership {
     }
 }
 
+/// Returns true for an increment whose sum is its own amount, so that it found 0 or no value.
 fn is_increment_from_zero(operation: &RecordedOp) -> bool {
     matches!(operation.action, Action::Increment { by, sum } if sum == Some(by))
 }

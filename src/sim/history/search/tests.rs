@@ -70,12 +70,12 @@ fn hard_history_is_undecided() {
     let hard = |writes| {
         (0..writes).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]).collect::<Vec<_>>()
     };
-    assert_eq!(decide_with(&hard(5), Budget(100_000)), Decision::NotLinearizable);
-    assert_eq!(decide_with(&hard(40), Budget(100_000)), Decision::Undecided);
+    assert_eq!(decide_with(&hard(5), Budget { units: 100_000 }), Decision::NotLinearizable);
+    assert_eq!(decide_with(&hard(40), Budget { units: 100_000 }), Decision::Undecided);
 }
 
 #[test]
 fn unique_values_need_no_search() {
     let history = played(&mut Rng::from_seed(1), 5_000, 100, None);
-    assert_eq!(decide_with(&history, Budget(0)), Decision::Linearizable);
+    assert_eq!(decide_with(&history, Budget { units: 0 }), Decision::Linearizable);
 }

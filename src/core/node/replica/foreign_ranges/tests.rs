@@ -25,31 +25,34 @@ fn change_is_missed_only_if_ended_or_skipped() {
     let known = topology(5, &[1, 2], None);
     let to = &[1, 2, 3][..];
     for (epoch, stage) in [(6, Fencing), (7, Copying), (8, ReadBoth), (9, Retiring)] {
-        assert!(!has_missed(&known, &topology(epoch, &[1, 2], Some((stage, to)))), "{stage:?}");
         assert!(
-            has_missed(&known, &topology(epoch + 1, &[1, 2], Some((stage, to)))),
+            !may_leave_foreign_data(&known, &topology(epoch, &[1, 2], Some((stage, to)))),
+            "{stage:?}"
+        );
+        assert!(
+            may_leave_foreign_data(&known, &topology(epoch + 1, &[1, 2], Some((stage, to)))),
             "{stage:?} of a later change"
         );
     }
     // Both a completed and an aborted change take ranges away.
     let retiring = topology(9, &[1, 2], Some((Retiring, to)));
-    assert!(has_missed(&retiring, &topology(10, to, None)));
+    assert!(may_leave_foreign_data(&retiring, &topology(10, to, None)));
     let copying = topology(7, &[1, 2], Some((Copying, to)));
-    assert!(has_missed(&copying, &topology(8, &[1, 2], None)));
+    assert!(may_leave_foreign_data(&copying, &topology(8, &[1, 2], None)));
 }
 
 #[test]
 fn same_ring_is_not_missed_change() {
     let known = topology(5, &[1, 2], None);
-    assert!(!has_missed(&known, &topology(9, &[1, 2], None)));
-    assert!(has_missed(&known, &topology(9, &[1, 2, 3], None)));
+    assert!(!may_leave_foreign_data(&known, &topology(9, &[1, 2], None)));
+    assert!(may_leave_foreign_data(&known, &topology(9, &[1, 2, 3], None)));
 }
 
 #[test]
 fn new_node_has_missed_nothing() {
     let nothing = Topology::empty(2, 8);
-    assert!(!has_missed(&nothing, &topology(6, &[1, 2], Some((Fencing, &[1, 2, 3])))));
-    assert!(!has_missed(&nothing, &topology(6, &[1, 2], None)));
+    assert!(!may_leave_foreign_data(&nothing, &topology(6, &[1, 2], Some((Fencing, &[1, 2, 3])))));
+    assert!(!may_leave_foreign_data(&nothing, &topology(6, &[1, 2], None)));
 }
 
 #[test]

@@ -285,9 +285,9 @@ const MOST: usize = 30_000;
 /// Returns the messages that wait for the disk: how old a hard state each needs, its receiver and
 /// its kind.
 fn deferred(election: &Election) -> Vec<(u64, NodeId, std::mem::Discriminant<ElectionMessage>)> {
-    let PendingSync { serial: newest, deferred, .. } = &election.sync;
+    let PendingSync { last_serial, deferred, .. } = &election.sync;
     deferred
         .iter()
-        .map(|(serial, to, message)| (newest - serial, *to, std::mem::discriminant(message)))
+        .map(|held| (last_serial - held.serial, held.to, std::mem::discriminant(&held.message)))
         .collect()
 }

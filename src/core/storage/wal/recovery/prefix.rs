@@ -1,8 +1,13 @@
 //! `--recover prefix`: keeps the WAL up to the corruption, and records that the rest was lost.
 //!
-//! A marker file exists while this runs. Any recovery that finds the marker logs the loss, so a
-//! crash between truncating and logging cannot hide it. No data is deleted: the corrupt file is
-//! copied, and later segments are renamed.
+//! 1. [`set_aside`] creates a marker file. It then copies the corrupt segment and renames the later
+//!    ones to `NAME.damaged-N`, so no data is deleted.
+//! 2. The caller truncates the corrupt segment.
+//! 3. [`log_loss`] appends the loss to the WAL.
+//! 4. [`remove_markers`] removes the marker.
+//!
+//! Any recovery that finds a marker runs the last two steps, so a crash between truncating and
+//! logging cannot hide the loss.
 
 use std::io;
 
@@ -23,25 +28,26 @@ pub fn set_aside(
     wal: &WalFiles,
     damage: &WalDamage,
 ) -> Result<String, StorageError> {
-    let first = wal.segments[damage.index];
-    let corrupt_file = files::segment_name(directory, first);
+    let first_sequence = wal.segments[damage.index];
+    let corrupt_file = files::segment_name(directory, first_sequence);
     let copy = unused_name(wal, &corrupt_file);
 
     let move_files = || -> io::Result<()> {
+        // This marker says that synced records are lost, which may include election votes.
         if wal.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
-        // Make the marker durable before removing the evidence. An earlier attempt may have crashed
-        // before this line.
+        // Make the marker durable before the corruption is removed. Sync even if the marker already
+        // existed, because an earlier attempt may have crashed just before this line.
         disk.sync_dir(directory)?;
 
         // A file with a valid prefix stays in the WAL, so it is copied.
         if damage.has_valid_prefix {
-            let temporary = files::temporary_name(directory, first);
+            let temporary = files::temporary_name(directory, first_sequence);
             copy_file(disk, &corrupt_file, &temporary)?;
             disk.rename(&temporary, &copy)?;
-            // Without the later segments the corruption may look like a torn write, which any
-            // recovery would truncate.
+            // Make the copy durable before the later segments go. Without them the corruption may
+            // look like a torn write, which a recovery after a crash would truncate without a copy.
             disk.sync_dir(directory)?;
         }
 
@@ -60,7 +66,8 @@ pub fn set_aside(
     Ok(copy)
 }
 
-/// Durably logs that the node has lost data, and possibly its votes.
+/// Durably logs that the node has lost data, and possibly its votes. Appends the records at `end`,
+/// and passes them to `replay` like those that the scan has found.
 pub fn log_loss(
     end: &mut WrittenEnd,
     loss: LossMarker,
@@ -84,7 +91,6 @@ pub fn log_loss(
         let written = end.file.append(&bytes).and_then(|()| end.file.sync());
         written.map_err(|error| StorageError::writing(&end.segment.name, &error))?;
 
-        // The scan is over, so the caller would otherwise learn of the loss only at the next start.
         replay(end.segment.allocate(bytes.len() as u32), Record { sequence, synced, epoch, body });
         end.last_sequence = sequence;
     }

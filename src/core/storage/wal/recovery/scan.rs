@@ -1,4 +1,9 @@
 //! The read-only phase of recovery: scans and validates all segments.
+//!
+//! The main task is to tell a torn write, which a crash leaves behind, from corruption. Each record
+//! has a `synced` field: the sequence number up to which the WAL was fsynced before that record. A
+//! crash cannot tear an fsynced record. So an invalid record in the last segment, a *hole*, is
+//! corruption if the `synced` field of a later record covers it.
 
 use std::collections::VecDeque;
 
@@ -20,10 +25,10 @@ const SHORT_WAL_RECORDS: u64 = 10_000;
 pub struct WalScan {
     /// The valid segments, each with the length of its valid prefix.
     pub segments: Vec<Segment>,
-    /// Leftover compaction inputs, which a compacted segment covers.
+    /// The names of leftover compaction inputs, which a compacted segment has replaced.
     pub superseded: Vec<String>,
-    /// The offsets of the records in the last valid segment that no later record proves to be
-    /// fsynced.
+    /// The offsets of the last valid segment's records that may not be fsynced, because no `synced`
+    /// field covers them.
     pub unproven: VecDeque<u32>,
     /// The epoch of the last record.
     pub epoch: Epoch,
@@ -81,7 +86,7 @@ impl WalScan {
 
             let reader = SegmentReader::open(disk, segment)?;
             let is_last = index + 1 == first_sequences.len();
-            if let Some(error) = scan.read(reader, is_last, interrupt, replay)? {
+            if let Some(error) = scan.scan_segment(reader, is_last, interrupt, replay)? {
                 scan.damage = Some(WalDamage { error, index, has_valid_prefix: true });
                 break;
             }
@@ -105,9 +110,9 @@ impl WalScan {
         }
     }
 
-    /// Replays the valid prefix of a segment and adds it to `segments`. Returns the corruption
-    /// after it, if any.
-    fn read(
+    /// Replays the valid prefix of a segment and adds it to `segments`. Returns `Ok(Some(_))` if
+    /// corruption follows that prefix, and `Err` if the file cannot be read or the user interrupts.
+    fn scan_segment(
         &mut self,
         mut reader: SegmentReader,
         is_last: bool,
@@ -179,8 +184,8 @@ impl WalScan {
             self.report.records += 1;
             self.epoch = record.epoch;
 
-            // This record proves that those up to its `synced` field were fsynced. The later ones,
-            // including itself, are unproven.
+            // This record proves that the records up to `synced` were fsynced. For example, record
+            // 10 with `synced` 7 leaves three unproven: 8, 9 and itself.
             let max_unproven = record.sequence.saturating_sub(record.synced).max(1);
             while self.unproven.len() as u64 >= max_unproven {
                 self.unproven.pop_front();
@@ -190,8 +195,9 @@ impl WalScan {
         }
     }
 
-    /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is
-    /// corruption; otherwise adds a torn write to the report.
+    /// Classifies a hole. `rest` has the bytes from the hole to the end of the segment, and `seed`
+    /// is the segment's checksum seed. Returns the reason if the hole is corruption; otherwise adds
+    /// a torn write to the report.
     fn classify_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
         if let Some(distance) = find_sync_proof(rest, seed, after + 1) {
@@ -215,8 +221,9 @@ impl WalScan {
 /// `hole`.
 ///
 /// `rest` starts at the invalid record, so record boundaries are unknown and every offset is tried.
-/// Sequence numbers grow by at most one per [`FRAME_BYTES`], which rules out most offsets without
-/// computing a checksum. The search is linear unless stored values were crafted to slow it down.
+/// Each record takes at least [`FRAME_BYTES`], which limits the sequence number that can appear at
+/// an offset, and rules out most offsets without computing a checksum. The search is linear unless
+/// stored values were crafted to slow it down.
 fn find_sync_proof(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
     for at in 1..rest.len() {
         let Ok(header) = RecordHeader::read(&rest[at..]) else { continue };

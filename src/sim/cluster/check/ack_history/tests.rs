@@ -156,11 +156,11 @@ fn destroyed_keys_are_reported_once() {
         (key("kept"), entry(5, None).version),
         (key("older"), entry(4, None).version),
     ]);
-    let mut lost = acks.destroyed(NodeId(1), &held, Time(9));
+    let mut lost = acks.on_removed(NodeId(1), &held, Time(9));
 
     lost.sort_by(|one, other| one.bytes().cmp(other.bytes()));
     assert_eq!(lost, [key("gone"), key("older")]);
-    assert!(acks.destroyed(NodeId(1), &held, Time(9)).is_empty());
+    assert!(acks.on_removed(NodeId(1), &held, Time(9)).is_empty());
 
     let kept = acks.get(&key("kept")).and_then(|history| history.acked.as_ref()).unwrap();
     assert!(kept.confirmed().is_empty());

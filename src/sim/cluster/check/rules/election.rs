@@ -1,6 +1,8 @@
-//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader,
-//! consistent with a majority of the voters' disks; no node has forgotten a promise; and a majority
-//! that can elect a leader has done so.
+//! Checks the election invariants on a snapshot of the cluster:
+//!
+//! - ELECT-1: a term has at most one leader, consistent with a majority of the voters' disks.
+//! - ELECT-2: no node has forgotten a [promise](VoterPromises) that is on its disk.
+//! - ELECT-3: a majority that can elect a leader has done so.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +21,8 @@ pub struct VoterPromises {
 }
 
 impl VoterPromises {
-    /// Returns true if this voter cannot have elected `leader` in `term`, and does not follow it.
+    /// Returns true if these promises rule out that the voter backs `leader` in `term`: the voter
+    /// has never reached that term, or has voted for another node and does not follow `leader`.
     fn is_against(&self, leader: NodeId, term: u64) -> bool {
         // A voter that has accepted a proposal of this term follows the leader, even if it voted
         // for another node.
@@ -42,8 +45,8 @@ impl fmt::Display for VoterPromises {
     }
 }
 
-/// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the
-/// voters.
+/// ELECT-1: checks the present `leaders`, each with its term. There are `voters` voters, and
+/// `disks` has the promises of those whose WAL can be read and relied on.
 pub(crate) fn check_leaders(
     leaders: &[(NodeId, u64)],
     voters: usize,
@@ -59,11 +62,12 @@ pub(crate) fn check_leaders(
             findings.push(violation.by(&[first, leader]));
         }
 
-        // A disk that cannot be read may hold a vote for the leader, so only those against it are
-        // counted.
+        // A voter that is missing from `disks` may have voted for the leader. So count the leader's
+        // opponents rather than its votes. A leader that is itself missing is not checked.
         let opponents = disks.iter().filter(|(_, disk)| disk.is_against(leader, term)).count();
         let has_own_disk = disks.iter().any(|(node, _)| *node == leader);
-        if voters > 0 && opponents * 2 >= voters && has_own_disk {
+        let lacks_majority = voters > 0 && opponents * 2 >= voters;
+        if lacks_majority && has_own_disk {
             let subject = format!("leads term {term}");
             let found = format!("{opponents} of {voters} voters with no record of that on disk");
             let violation = Violation::new(Invariant::Elect1, subject, found, "fewer than half");
@@ -80,6 +84,7 @@ pub(crate) fn check_memory(
     memory: VoterPromises,
     disk: VoterPromises,
 ) -> Option<Violation> {
+    // Accepted topologies order by term, then by epoch. Having accepted none is the lowest.
     let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
     if !is_behind {
         return None;

@@ -1,4 +1,11 @@
-//! Checks that each node's membership view agrees with the true state (MEM-1 to MEM-4).
+//! Checks each node's *view*, its gossip-based beliefs about the members, against the true state:
+//!
+//! - MEM-1: A node that has been down long enough is not believed to be up.
+//! - MEM-2: A healthy, reachable node is not believed to be dead.
+//! - MEM-3: No view has a higher incarnation of a node than that node has stored.
+//! - MEM-4: A removed node is in no view, and all views agree once gossip has had time to spread.
+//!
+//! The caller first reports each disk with [`MembershipChecker::on_disk`], then passes the views.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +21,8 @@ pub struct MemberBelief {
     pub incarnation: u64,
     /// True if it is believed dead.
     pub is_dead: bool,
-    /// True if it is believed up, or only suspected.
+    /// True if it is believed up, or only suspected. A member that is leaving is neither up nor
+    /// dead.
     pub is_up: bool,
 }
 
@@ -31,7 +39,8 @@ impl fmt::Display for MemberBelief {
     }
 }
 
-/// The truth about the members, as three predicates on a node.
+/// The truth about the members, for the *observer* whose view is checked. Each field is a predicate
+/// on a member's id.
 pub struct GroundTruth<R, W, G> {
     /// The observer has adopted a topology that removes the member.
     pub is_removed: R,
@@ -41,7 +50,7 @@ pub struct GroundTruth<R, W, G> {
     pub is_gone: G,
 }
 
-/// Checks views.
+/// Checks membership views, and remembers the incarnations that the nodes have stored.
 #[derive(Debug, Default)]
 pub struct MembershipChecker {
     /// The highest incarnation seen on each node's disk.
@@ -76,6 +85,7 @@ impl MembershipChecker {
         let mut findings = Vec::new();
         for &MemberBelief { node, incarnation, is_dead, is_up } in view {
             let mut report = |invariant: Invariant, found: &str, expected: &str| {
+                // The violation names two nodes: first the observer, then the member.
                 let subject = "the first node's view of the second";
                 let violation = Violation::new(invariant, subject, found, expected);
                 findings.push(violation.by(&[observer, node]));
@@ -101,7 +111,8 @@ impl MembershipChecker {
         findings
     }
 
-    /// MEM-4: checks that these views are equal. Their nodes have had enough time to agree.
+    /// MEM-4: checks that the views of these nodes are equal. Call it only when the cluster is
+    /// *calm*: gossip has had time to spread the last change.
     pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Violation> {
         let Some(((first_node, first_view), others)) = views.split_first() else {
             return Vec::new();

@@ -1,4 +1,10 @@
-//! Checks that each committed topology is a legal successor of the previous one (MOVE-4, MOVE-5).
+//! Checks that each committed topology is a legal successor of the previous one: it has the next
+//! epoch (ELECT-1), a ring change passes through its [stages](Stage) in order (MOVE-4), and only
+//! one change runs at a time (MOVE-5).
+//!
+//! The exception is an [appointment](kvsim_core::protocol::election#an-appointment): after most
+//! voters are lost, a survivor names new ones. It skips many epochs, and builds on the last
+//! commit that the survivor knows of. So it may undo a step that the survivor has missed.
 
 use std::fmt::Display;
 
@@ -6,15 +12,16 @@ use kvsim_core::protocol::election::APPOINTMENT_GAP;
 use kvsim_core::ring::topology::{Stage, TopologyRecord};
 use kvsim_core::types::{Invariant, Violation};
 
-/// Checks that `next` may be committed right after `last`. The finding names no node.
+/// Checks that `next` may be committed right after `last`. The violation names no node.
 pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Violation> {
-    // An appointment of voters leaves out epochs. It is made from an earlier topology, perhaps from
-    // before an aborted join.
+    // The survivor counts the gap from its own epoch, which may be behind `last`. So half of the
+    // gap is enough to recognize an appointment.
     let is_appointment = next.epoch.0 > last.epoch.0 + APPOINTMENT_GAP / 2;
     if next.epoch.0 != last.epoch.0 + 1 && !is_appointment {
         let found = format!("epoch {}", next.epoch.0);
         return Some(violation(last, Invariant::Elect1, found, last.epoch.0 + 1));
     }
+    // Node ids are never reused. But the survivor may have missed a join that took an id.
     if next.next_node < last.next_node && !is_appointment {
         let found = format!("the next node id {}", next.next_node.0);
         let expected = format!("at least {}", last.next_node.0);
@@ -35,6 +42,7 @@ fn wrong_stage(
     is_appointment: bool,
 ) -> Option<Violation> {
     let same_ring = next.members == last.members;
+    // `members` is the old ring until a change ends. `change` has its stage and the new ring.
     match (&last.change, &next.change) {
         // No change is in progress.
         (None, None) => {
@@ -64,7 +72,7 @@ fn wrong_stage(
                 return Some(violation(last, Invariant::Move5, "a second ring change", expected));
             }
             let is_next_stage = STAGES.windows(2).any(|pair| pair == [*from, *to]);
-            // An appointment goes back a stage if no survivor has heard of the last one.
+            // If the survivor has missed Retiring, its appointment is still at ReadBoth.
             let goes_back = is_appointment && *from == Stage::Retiring && *to == Stage::ReadBoth;
             if from == to || is_next_stage || goes_back {
                 return None;
@@ -80,11 +88,14 @@ fn wrong_stage(
             // A change may be aborted before reads ask the new owners, and at any stage if it would
             // leave no node.
             let may_abort = *stage < Stage::ReadBoth || new_members.is_empty();
-            // An appointment also aborts it if no survivor has heard of ReadBoth, or if the new
-            // ring has no survivor. Then that ring has none of the voters.
-            let has_no_voter = new_members.iter().all(|member| !next.voters.contains(&member.id));
-            let appointment_aborts = is_appointment && (*stage == Stage::ReadBoth || has_no_voter);
-            if is_complete || (same_ring && (may_abort || appointment_aborts)) {
+            // An appointment may abort the change later, in two cases: the survivor has missed
+            // ReadBoth, or all nodes of the new ring are lost, so that none is appointed as voter.
+            let is_new_ring_lost =
+                new_members.iter().all(|member| !next.voters.contains(&member.id));
+            let appointment_may_abort =
+                is_appointment && (*stage == Stage::ReadBoth || is_new_ring_lost);
+            let is_legal_abort = same_ring && (may_abort || appointment_may_abort);
+            if is_complete || is_legal_abort {
                 return None;
             }
             let found = format!("a change that ends at stage {}", stage.name());
@@ -106,7 +117,7 @@ fn violation(
     Violation::new(invariant, subject, found, expected)
 }
 
-/// The order of the stages, stated apart from the code that is checked.
+/// The order of the stages. It is repeated here, so that the check does not trust the nodes' code.
 const STAGES: [Stage; 4] = [Stage::Fencing, Stage::Copying, Stage::ReadBoth, Stage::Retiring];
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Checks that a read sees the writes acknowledged before it began (KV-3), and that every reply is
 //! on time (KV-11).
 //!
-//! Levels below a majority are checked only against their weaker guarantees.
+//! A write is *settled* once it is acknowledged at a majority level (`quorum` or `all`). When a
+//! read at such a level starts, the checker notes the key's newest settled version as the read's
+//! *bound*. The read must find that version or a newer one. Reads at lower levels get no bound.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +15,9 @@ use super::{is_majority, shown, shown_version};
 /// Checks the answers to clients.
 #[derive(Debug, Default)]
 pub(crate) struct ValueChecker {
-    /// The newest version of each key that was acknowledged at a majority.
+    /// The newest settled version of each key.
     settled: KeyMap<Version>,
-    /// For each operation under way at a majority, the oldest version that it may find.
+    /// The bound of each running operation, by its id.
     bounds: BTreeMap<u64, Version>,
     /// The versions of failed puts. No replica may hold them (KV-6).
     pub failed: BTreeSet<Version>,
@@ -28,15 +30,15 @@ pub(crate) struct ValueChecker {
 }
 
 impl ValueChecker {
-    /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
+    /// Stops expecting the settled writes that `is_kept` rejects, for example because a power loss
+    /// has destroyed them. Running reads no longer have to find them either.
     pub(crate) fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
         let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
         let lost: BTreeSet<Version> = lost.into_iter().map(|(_, version)| version).collect();
         self.bounds.retain(|_, bound| !lost.contains(bound));
     }
 
-    /// Returns the newest version that was acknowledged at a majority before an operation at a
-    /// majority began.
+    /// Returns the bound of an operation: the key's newest settled version when it began.
     pub(crate) fn settled_before(&self, operation: u64) -> Option<Version> {
         self.bounds.get(&operation).copied()
     }
@@ -59,8 +61,8 @@ impl ValueChecker {
         }
     }
 
-    /// KV-3: checks that a read at a majority has found every write acknowledged at a majority
-    /// before it began. `is_excused` tells whether a version may be gone.
+    /// KV-3: checks that a read has found its bound or a newer version. If not, `is_excused` tells
+    /// whether the read was allowed to miss the bound.
     pub(crate) fn on_found(
         &mut self,
         operation: u64,

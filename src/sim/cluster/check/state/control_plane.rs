@@ -1,5 +1,9 @@
 //! Checks the control plane: promises on disk match those in memory (ELECT), membership views match
 //! the true state (MEM), and topologies are consistent with each other (MOVE).
+//!
+//! A node's *promises* are its term, its vote and its accepted topology. Its *view* is what it
+//! believes about each member, from gossip. This module collects those facts from the world, and
+//! passes them to the [`rules`](crate::cluster::check::rules).
 
 use std::collections::BTreeMap;
 
@@ -56,7 +60,8 @@ impl StateCheck<'_> {
         for (id, agent) in world.hosts.agents() {
             let is_removed = |node| is_removed(agent.adopted(), node);
             let mut view = believed(agent, world.monotonic());
-            // A node that is joining or about to go may have no log.
+            // Ignore beliefs about a node that is not removed, but has no host and so no log. That
+            // happens while it is joining or about to go.
             view.retain(|belief| world.hosts.contains(belief.node) || is_removed(belief.node));
 
             let truth = GroundTruth {
@@ -65,13 +70,15 @@ impl StateCheck<'_> {
                 is_gone: |node| is_gone(world, id, node),
             };
             findings.extend(checker.on_view(id, &view, &truth));
+            // Compare only the views of members that have been up and healthy for long enough.
             if is_calm && is_well(world, id, id) {
                 calm_views.push((id, view));
             }
         }
         findings.extend(checker.on_calm(&calm_views));
 
-        // The disk of a removed node is gone, and with it the proof of its incarnation.
+        // MEM-3 compares a gossiped incarnation with its node's disk. Drop such findings about a
+        // removed node, because its disk is gone.
         findings.retain(|finding| {
             finding.invariant != Invariant::Mem3
                 || finding.nodes.iter().all(|id| world.hosts.contains(*id))
@@ -101,14 +108,15 @@ fn check_elections(world: &World, report: &mut CheckReport) {
     let voters = &world.topology.record().voters;
     let leaders: Vec<_> = leaders(world).collect();
 
-    let mut logs = 0;
+    let mut logs_checked = 0;
     let mut disks = Vec::new();
     let mut memory_findings = Vec::new();
     for (id, agent) in world.hosts.agents() {
         let Some(disk) = world.hosts.store(id).and_then(written_promises) else { continue };
-        logs += 1;
+        logs_checked += 1;
         memory_findings.extend(election::check_memory(id, promises_in_memory(agent), disk));
-        // A voter that has lost its votes unnoticed is not at fault.
+        // A voter may have lost data without knowing it, for example by starting from a backup. Its
+        // disk may then lack promises that it made, so ELECT-1 does not rely on it.
         let has_lost_unnoticed = world.hosts.get(id).is_some_and(|host| host.has_lost_unnoticed);
         if voters.contains(&id) && !has_lost_unnoticed {
             disks.push((id, disk));
@@ -117,8 +125,9 @@ fn check_elections(world: &World, report: &mut CheckReport) {
 
     let findings = election::check_leaders(&leaders, voters.len(), &disks);
     report.add("ELECT-1", (leaders.len() + disks.len()) as u64, with_node_names(world, findings));
-    report.add("ELECT-2", logs, with_node_names(world, memory_findings));
+    report.add("ELECT-2", logs_checked, with_node_names(world, memory_findings));
 
+    // `electors` is empty unless the voters have had the time and the majority to elect a leader.
     let electors = electing(world);
     let finding = election::check_elected(electors, leaders.len());
     let checked = if electors.is_empty() { 0 } else { 1 };

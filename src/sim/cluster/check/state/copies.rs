@@ -2,10 +2,18 @@
 //! survive (KV-1, KV-7), that no node holds an unwritten value or a failed write (KV-4, KV-6), and
 //! that replicas are equal after a repair (REP-2).
 //!
+//! A *copy* is one node's entry for one key, and a key's *replicas* are the nodes that should have
+//! one. The codes name the invariants of `kvsim guide testing`. The [`AckHistory`] knows each key's
+//! newest acknowledged write, the replicas that *confirmed* it to the coordinator, and what power
+//! losses have taken from them.
+//!
 //! The check has two passes. The first reads every copy on every readable node, checks that it may
 //! exist at all, and counts it in a [`CopyCensus`]. The second compares the census with each
 //! acknowledged write. A node that is down, or whose log has failed, is assumed to hold whatever it
 //! should.
+//!
+//! A node may purge a tombstone once its [floor](kvsim_core::protocol#terms) covers it. The floor
+//! then stands for the delete, so a missing tombstone need not be a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,12 +34,12 @@ use crate::cluster::world::World;
 struct CopyCensus<'a> {
     world: &'a World,
     acks: &'a AckHistory,
-    /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked
-    /// up when they are needed.
+    /// The copies on nodes that are not, or not yet, replicas of their key. Copies on replicas are
+    /// not kept here, but looked up in the node's store when they are needed.
     other_copies: BTreeMap<Key, Vec<(NodeId, Version)>>,
-    /// For each key of the ack history, the number of replicas that hold its acknowledged version
-    /// or a newer one.
-    current_copies: Vec<u8>,
+    /// For each key, in the order of [`AckHistory::keys`], the number of replicas that hold its
+    /// acknowledged version or a newer one.
+    up_to_date_counts: Vec<u8>,
     /// The number of all copies.
     total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
@@ -44,7 +52,7 @@ struct CountedWrite<'a> {
     history: &'a KeyHistory,
     write: &'a AckedWrite,
     /// The number of replicas that hold this version or a newer one.
-    copies: usize,
+    up_to_date: usize,
 }
 
 /// The copies that should not exist.
@@ -59,7 +67,7 @@ struct InvalidCopies {
 
 impl StateCheck<'_> {
     /// Reads every copy once, and then compares the copies with the acknowledged writes. Returns
-    /// `None` if the check is to stop.
+    /// `None` if the check is to stop, which `next_step` decides before each long step.
     pub(super) fn check_copies(
         &self,
         report: &mut CheckReport,
@@ -83,7 +91,7 @@ impl StateCheck<'_> {
             }
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
-            let result = world.hosts.each_version(id, &mut |key, entry| {
+            let result = world.hosts.each_entry(id, &mut |key, entry| {
                 self.check_copy(name, &key, &entry, cleared_before, &mut invalid);
                 if self.must_be_equal(&key) {
                     repaired_keys.insert(key.clone());
@@ -109,6 +117,7 @@ impl StateCheck<'_> {
         }
         census.check_acknowledged(report);
 
+        // Once the history has forgotten which entries clients wrote, KV-4 covers nothing.
         let checked = if acks.forgets_entries { 0 } else { acks.reads + census.total };
         report.add("KV-4", checked, invalid.unwritten);
         report.add("KV-6", self.checkers.values.failed.len() as u64, invalid.failed);
@@ -142,8 +151,8 @@ impl StateCheck<'_> {
         }
     }
 
-    /// Returns true if a repair has reached every node, and there was no write or hint of `key`,
-    /// and no start, stop or ring change since.
+    /// Returns true if the replicas of `key` must be equal: a repair has reached every node, and
+    /// since it began there was no write or hint of `key`, and no start, stop or ring change.
     fn must_be_equal(&self, key: &Key) -> bool {
         let Some((repair_start, epoch)) = self.checkers.last_full_repair else { return false };
         self.checkers.last_puts.for_key(key) < repair_start
@@ -160,7 +169,7 @@ impl<'a> CopyCensus<'a> {
             world,
             acks,
             other_copies: BTreeMap::new(),
-            current_copies: vec![0; acks.keys().count()],
+            up_to_date_counts: vec![0; acks.keys().count()],
             total: 0,
             unreadable,
         }
@@ -172,27 +181,33 @@ impl<'a> CopyCensus<'a> {
         if !self.world.topology.replicas(key.token()).contains(node) {
             self.other_copies.entry(key).or_default().push((node, version));
         } else if let Some(position) = self.acks.position_if_current(&key, version) {
-            self.current_copies[position] += 1;
+            self.up_to_date_counts[position] += 1;
         }
     }
 
     /// Returns the newest acknowledged write of each key.
     fn writes(&self) -> impl Iterator<Item = CountedWrite<'_>> {
-        self.acks.keys().zip(&self.current_copies).filter_map(|((key, history), copies)| {
+        self.acks.keys().zip(&self.up_to_date_counts).filter_map(|((key, history), count)| {
             let write = history.acked.as_ref()?;
-            Some(CountedWrite { key, history, write, copies: usize::from(*copies) })
+            Some(CountedWrite { key, history, write, up_to_date: usize::from(*count) })
         })
     }
 
-    /// Returns the copies of a key: first those on its replicas.
+    /// Returns all copies of a key: first those on its replicas, then those on other nodes.
     fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> {
         let replica_copies =
             self.readable_replicas(key).filter_map(|node| Some((node, self.version(node, key)?)));
         replica_copies.chain(self.other_copies.get(key).into_iter().flatten().copied())
     }
 
+    /// Returns the version of `key` on `node`, or `None` if the node has none or cannot be read.
     fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
         if self.unreadable.contains(&node) { None } else { self.world.hosts.version_at(node, key) }
+    }
+
+    /// Returns true if `node` can be read, and has `version` of `key` or a newer one.
+    fn holds(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        self.version(node, key).is_some_and(|held| held >= version)
     }
 
     /// Returns the replicas of a key that can be read.
@@ -221,7 +236,7 @@ impl<'a> CopyCensus<'a> {
     fn check_changing_ring(&self, report: &mut CheckReport) {
         let record = self.world.topology.record();
         let Some((stage, members)) = &record.change else { return };
-        // A forced removal is not checked, since it does not ask the dead.
+        // A forced removal is not checked, since it does not copy from the dead nodes.
         if !record.dead.is_empty() {
             return;
         }
@@ -272,25 +287,28 @@ impl<'a> CopyCensus<'a> {
         }
     }
 
-    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all.
+    /// MOVE-6: checks that enough replicas hold a write. That means all of them if every replica
+    /// confirmed it, and otherwise as many as confirmed it and are still replicas.
     fn check_count(&self, counted: CountedWrite<'_>) -> Option<Violation> {
-        let CountedWrite { key, write, copies, .. } = counted;
+        let CountedWrite { key, write, up_to_date, .. } = counted;
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
-        let due = due.saturating_sub(replicas.len() - self.readable_replicas(key).count());
-        // A later joiner cannot get a write that power losses destroyed.
-        if copies >= due || self.acks.is_destroyed(key, write) {
+        let unreadable = replicas.len() - self.readable_replicas(key).count();
+        let required = due.saturating_sub(unreadable);
+        // `required` may include a replica that joined later. If power losses had destroyed the
+        // write by then, that replica could not get it.
+        if up_to_date >= required || self.acks.is_destroyed(key, write) {
             return None;
         }
 
         let subject = format!("version {} of {}", write.version, shown(key));
-        let found = format!("it on {copies} of {} replicas", replicas.len());
-        Some(Violation::new(Invariant::Move6, subject, found, due))
+        let found = format!("it on {up_to_date} of {} replicas", replicas.len());
+        Some(Violation::new(Invariant::Move6, subject, found, required))
     }
 
-    /// Returns true for a delete that a majority has confirmed, and of which no power loss has
-    /// taken a copy.
+    /// Returns true for a delete that a majority has confirmed, unless one of the confirming nodes
+    /// has lost it in a power loss.
     fn is_lasting_delete(&self, key: &Key, write: &AckedWrite) -> bool {
         if !write.is_tombstone {
             return false;
@@ -303,8 +321,9 @@ impl<'a> CopyCensus<'a> {
     /// KV-7: checks that no quorum could return a value from before a delete.
     fn check_deleted(&self, key: &Key, deleted: Version) -> Option<Violation> {
         let world = self.world;
+        // A recovering replica answers no reads, so it cannot be part of the quorum.
         let is_stale =
-            |id: &NodeId| !world.hosts.is_recovering(*id) && self.version(*id, key) < Some(deleted);
+            |id: &NodeId| !world.hosts.is_recovering(*id) && !self.holds(*id, key, deleted);
         let stale: Vec<NodeId> = self.readable_replicas(key).filter(is_stale).collect();
         if stale.len() < asked(Level::Quorum, world.topology.replicas(key.token())) {
             return None;
@@ -312,7 +331,9 @@ impl<'a> CopyCensus<'a> {
 
         // The stale replicas are a quorum. That does harm only if one of them still shows a value.
         let (id, version) = self.copies(key).find(|&(id, _)| {
-            stale.contains(&id) && self.shows_value(id, key) && !self.is_overruled(id, key, deleted)
+            stale.contains(&id)
+                && self.shows_value(id, key)
+                && !self.is_hidden_by_floor(id, key, deleted)
         })?;
         let subject = format!("{}: shows a value of {}", world.hosts.name(id), shown(key));
         Some(Violation::new(
@@ -330,14 +351,18 @@ impl<'a> CopyCensus<'a> {
         entry.visible(self.world.now).is_some()
     }
 
-    /// Returns true if an old copy on `node` is harmless: the node has a reason to lack the delete
-    /// `version`, and some replica has purged that delete and keeps a floor in its place. The floor
-    /// hides the old copy from every read that asks both nodes, and refuses it in a hand-off.
-    fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        // A former owner never got the delete. Its old copy reappears if corruption destroyed its
-        // discard record.
+    /// Returns true if `node` has a harmless copy from before the delete `version`: the node has a
+    /// reason to lack the delete, and some replica has purged that delete and keeps a floor in its
+    /// place. The floor hides the old copy from every read that asks both nodes, and refuses it if
+    /// `node` hands it over.
+    fn is_hidden_by_floor(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        // There are three reasons to lack the delete:
+        // - A former owner never got it. The node discarded its old copy, but the copy reappears if
+        //   corruption destroys the WAL record of that discard.
+        // - A new owner never got it either, and accepts an old put until the first page of copied
+        //   data brings the floor.
+        // - The node lost it in a power loss.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
-        // Nor did a new owner. It takes an old put until the first page brings the floor.
         let may_lack_delete = is_former_owner
             || self.world.hosts.is_new_owner(node, key)
             || self.acks.has_lost(node, key, version);
@@ -394,9 +419,13 @@ impl<'a> CopyCensus<'a> {
         let old = self.world.topology.ring().owners(key.token());
         let new = next_ring.owners(key.token());
 
-        // MOVE-1: writes go to both rings during the first three epochs of a change.
+        // Each stage of the change takes one epoch. This is `None` for a write from before the
+        // change.
         let epochs_into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
-        if matches!(epochs_into_change, Some(0..3)) {
+
+        // MOVE-1: in the stages before `Retiring`, both the old and the new owners must confirm a
+        // write.
+        if epochs_into_change.is_some_and(|epochs| epochs < Stage::Retiring as u64) {
             for (ring, owners) in [("old", old), ("new", new)] {
                 if let Some((holders, required)) = missing_confirmations(write, level, owners) {
                     let subject = format!("version {version} of {} was acknowledged", shown(key));
@@ -415,10 +444,10 @@ impl<'a> CopyCensus<'a> {
 
         // MOVE-2: a quorum of the new owners must have the write before reads ask them. For a write
         // made during the change, the copies that its own level asked for are enough too.
-        let due = if epochs_into_change.is_some() { level } else { Level::Quorum };
+        let due_level = if epochs_into_change.is_some() { level } else { Level::Quorum };
         if stage >= Stage::ReadBoth
             && self.missing_copies(key, version, Level::Quorum, new).is_some()
-            && let Some((holders, required)) = self.missing_copies(key, version, due, new)
+            && let Some((holders, required)) = self.missing_copies(key, version, due_level, new)
         {
             let subject = format!("the new replicas of {} serve reads", shown(key));
             let found = format!("version {version} on {holders} of them");
@@ -447,7 +476,7 @@ impl<'a> CopyCensus<'a> {
         // A node that cannot be read may hold the version. One that has lost it to a power loss is
         // not at fault.
         shortfall(level, owners, |node| {
-            self.version(node, key) >= Some(version)
+            self.holds(node, key, version)
                 || self.unreadable.contains(&node)
                 || self.acks.has_lost(node, key, version)
         })
@@ -456,34 +485,34 @@ impl<'a> CopyCensus<'a> {
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
     fn check_acknowledged(&self, report: &mut CheckReport) {
         let mut checked = 0;
-        let mut unseen = 0_u64;
+        let mut unverified = 0_u64;
         let mut violations = Vec::new();
-        for CountedWrite { key, history, write, copies } in self.writes() {
+        for CountedWrite { key, history, write, up_to_date } in self.writes() {
             checked += 1;
-            let is_held = copies > 0 || self.copies(key).any(|(_, held)| held >= write.version);
+            let is_held = up_to_date > 0 || self.copies(key).any(|(_, held)| held >= write.version);
             if is_held || self.may_be_purged(key, history, write.version) {
                 continue;
             }
 
             if self.may_be_on_unreadable_node(key, write) {
-                unseen += 1;
+                unverified += 1;
             } else if !self.acks.is_destroyed(key, write) {
                 violations.push(self.lost_write(key, write));
             }
         }
         report.add("KV-1", checked, violations);
 
-        if unseen > 0 {
+        if unverified > 0 {
             report.notes.push(format!(
-                "{unseen} acknowledged versions are only on nodes that are down or failed"
+                "{unverified} acknowledged versions are only on nodes that are down or failed"
             ));
         }
     }
 
-    /// Returns true if the key may have been deleted, and its tombstone purged. That needs every
-    /// older copy to be gone, except for those that a floor overrules, as from a backup.
+    /// Returns true if the key may have been deleted, and its tombstone purged. Then no older
+    /// copy may remain, except one that a floor hides, such as a copy restored from a backup.
     fn may_be_purged(&self, key: &Key, history: &KeyHistory, version: Version) -> bool {
-        self.copies(key).all(|(node, _)| self.is_overruled(node, key, version))
+        self.copies(key).all(|(node, _)| self.is_hidden_by_floor(node, key, version))
             && history.may_be_gone(self.world.latest_clock())
     }
 

@@ -1,5 +1,8 @@
 //! Checks that the current ring is deterministic and balanced, and assigns the right owners (RING-1
 //! to RING-7).
+//!
+//! Owners are checked at a sample of tokens, the [`probes`]. The expected owners come from
+//! [`NaiveRing`], a simple reference implementation that shares no code with [`Ring`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +16,8 @@ use crate::api::CheckReport;
 use crate::cluster::world::World;
 
 impl StateCheck<'_> {
-    /// Checks the ring and the epochs. A topology never changes, so the result for its ring is
-    /// cached.
+    /// Checks the ring and the epochs. A topology is immutable, so the result for its ring is
+    /// cached until the cluster has another topology.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
         let world = self.world;
         let cache = &mut self.checkers.checked_ring;
@@ -29,8 +32,8 @@ impl StateCheck<'_> {
         self.check_epochs(report);
     }
 
-    /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One
-    /// that is behind gets a note.
+    /// RING-7: checks that no node is ahead of the newest epoch, and that the nodes at that epoch
+    /// have its ring. A node that is behind only gets a note, and none during a ring change.
     fn check_epochs(&self, report: &mut CheckReport) {
         let world = self.world;
         let newest = world.topology.epoch().0;
@@ -65,6 +68,7 @@ impl StateCheck<'_> {
     }
 }
 
+/// Checks RING-1 to RING-6 on the current ring.
 fn check_ring(world: &World) -> CheckReport {
     let ring = world.topology.ring();
     let record = world.topology.record();
@@ -87,7 +91,7 @@ fn check_ring(world: &World) -> CheckReport {
 
 /// RING-6: checks that exactly the owners on the naive ring count as replicas.
 fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> Vec<Violation> {
-    // A ring change adds the owners on the next ring.
+    // During a ring change the owners on the next ring are replicas too, so skip the check.
     if world.topology.stage().is_some() {
         return Vec::new();
     }
@@ -209,6 +213,7 @@ fn check_shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
     for member in members.iter().filter(|member| member.vnodes >= MIN_TOKENS) {
         let vnodes = f64::from(member.vnodes);
         let share = shares.get(&Some(member.id)).copied().unwrap_or(0.0);
+        // The mean and the standard deviation of Beta(vnodes, total - vnodes).
         let mean = vnodes / total;
         let deviation = (vnodes * (total - vnodes) / (total * total * (total + 1.0))).sqrt();
         // A single node has no deviation, so rounding errors need a margin of their own.

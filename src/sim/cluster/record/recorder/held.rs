@@ -1,8 +1,9 @@
-//! Remembers the `store` events whose version the node still holds.
+//! Remembers the recorded `store` events whose version the node still holds.
 //!
-//! The event of the next version may be missing, because its operation is not in the sample or its
-//! key is not followed. So a `store` event is ended by a `replaced` event, which is kept or dropped
-//! together with it.
+//! A `store` event says that a node holds some version of a key. But the recording keeps only a
+//! sample of the writes, so it may lack the write that later overwrites this version. The page
+//! would then show the old version forever. To prevent that, the recorder remembers each `store`
+//! event here. Once the version is gone, it records a `replaced` event in the same [`Place`].
 
 use std::collections::HashMap;
 
@@ -10,15 +11,16 @@ use kvsim_core::types::{ByToken, Key, NodeId, Version};
 
 use crate::cluster::world::World;
 
+/// The `store` events that have no `replaced` event yet.
 #[derive(Debug, Default)]
 pub(super) struct HeldVersions {
-    /// Every write of every node is looked up here.
+    /// Every write of every node is looked up here, so a key's token serves as its hash.
     by_key: HashMap<Key, Vec<HeldVersion>, ByToken<0>>,
     /// The number of keys after the last [`HeldVersions::prune`].
     pruned_len: usize,
 }
 
-/// A `store` event.
+/// The content of one `store` event, and where the recording keeps it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HeldVersion {
     pub node: NodeId,
@@ -27,12 +29,13 @@ pub(super) struct HeldVersion {
     pub place: Place,
 }
 
-/// Where an event is kept.
+/// Where the recording keeps an event, which decides when it is dropped.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place {
-    /// Among the events of typed keys, with this sequence number.
+    /// Among the events of the keys that the user has typed, with this sequence number. The oldest
+    /// of these events are dropped first.
     Typed(u64),
-    /// With this operation.
+    /// With the operation that has this number. The event is dropped with the operation.
     Operation(u64),
 }
 
@@ -40,17 +43,18 @@ impl HeldVersion {
     /// Returns true if the node no longer holds this version of `key`. A node that is down is
     /// checked after it restarts.
     fn is_replaced(&self, world: &World, key: &Key) -> bool {
-        // Another node may take the name of one that is removed.
+        // End the events of a removed node, because a new node may take its name.
         let Some(host) = world.hosts.get(self.node) else { return true };
         if host.process.is_none() {
             return false;
         }
         let Some((version, is_written)) = world.hosts.held_of(self.node, key) else {
+            // The node holds nothing now.
             return self.version.is_some();
         };
 
-        // A log that has failed does not write what is staged, so only a restart tells which
-        // version is left.
+        // If the log has failed while the version was still in memory, the version will never be
+        // written. End the event, because only a restart shows which version is left.
         let is_stuck = !is_written && world.hosts.wal_error(self.node).is_some();
         is_stuck || self.version != Some(version)
     }
@@ -72,7 +76,7 @@ impl HeldVersions {
         self.by_key.entry(key.clone()).or_default().push(event);
     }
 
-    /// Returns the version and sequence number of a node's event for a user-typed key.
+    /// Returns the version and the sequence number of the node's [`Place::Typed`] event for `key`.
     pub fn typed(&self, node: NodeId, key: &Key) -> Option<(Option<Version>, u64)> {
         self.by_key.get(key)?.iter().find_map(|event| match event.place {
             Place::Typed(sequence) if event.node == node => Some((event.version, sequence)),
@@ -80,19 +84,21 @@ impl HeldVersions {
         })
     }
 
+    /// Forgets the node's [`Place::Typed`] event for `key`.
     pub fn remove_typed(&mut self, node: NodeId, key: &Key) {
         if let Some(events) = self.by_key.get_mut(key) {
             events.retain(|event| event.node != node || matches!(event.place, Place::Operation(_)));
         }
     }
 
-    /// Removes and returns the outdated events of `key`.
+    /// Removes and returns the events of `key` whose version the node no longer holds.
     pub fn take_replaced(&mut self, world: &World, key: &Key) -> Vec<HeldVersion> {
         let Some(events) = self.by_key.get_mut(key) else { return Vec::new() };
         events.extract_if(.., |event| event.is_replaced(world, key)).collect()
     }
 
-    /// Drops unneeded events whenever the number of keys has doubled.
+    /// Forgets the events that fail `is_needed`. This scans all keys, so it does nothing until
+    /// their number has doubled since the last scan.
     pub fn prune(&mut self, is_needed: impl Fn(&Key, Place) -> bool) {
         if self.by_key.len() > 2 * self.pruned_len {
             self.by_key.retain(|key, events| {

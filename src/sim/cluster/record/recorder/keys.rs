@@ -1,7 +1,15 @@
-//! Tracks which version each node holds of the keys that the user has typed.
+//! Records which version of a key each node holds, so that the web page can draw the replicas.
 //!
-//! These events are not sampled, so the page sees every value of such a key. The oldest are dropped
-//! first.
+//! A `store` event says that a node holds a version. It lasts until the node's next `store` event
+//! for the key, or until a `replaced` event [*ends*](super::held) it.
+//!
+//! An operation is *typed* if it is among the first few that a user's command starts. Its key is
+//! then *followed*: the key's `store` events are kept in [`TypedKeys`] instead of being sampled.
+//! The writes of untyped operations, such as those of `load` or simulated clients, are too many for
+//! that. Of these, only the last write per followed key and node is sure to be recorded.
+//!
+//! The recorder learns of a change in two calls: [`Recorder::before_request`] notes what a request
+//! may change, and [`Recorder::after_request`] looks at what the node holds afterwards.
 //!
 //! Each `store` event has a cause, such as `copy` or `restart`. The cause `earlier` says that the
 //! node got the version before the event was recorded.
@@ -20,12 +28,14 @@ use crate::api::recording::{AsText, KeyReplicas, RecordedEvent, ShortValue, Time
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 
+/// The followed keys and their events.
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
-    /// The keys, the latest last.
+    /// At most [`MAX_KEYS`] keys, the most recently typed last.
     keys: VecDeque<Key>,
     /// The same keys. Every write of every node is looked up here.
     lookup: HashSet<Key, ByToken<0>>,
+    /// The last [`MAX_EVENTS`] `store` and `replaced` events of followed keys.
     pub(super) events: VecDeque<TimedEvent>,
     /// The last writes of `load` and of simulated clients to these keys. They are recorded at the
     /// end of the command.
@@ -33,7 +43,7 @@ pub(super) struct TypedKeys {
 }
 
 impl TypedKeys {
-    /// Returns the sequence number from which the events are complete.
+    /// Returns the sequence number from which no event has been dropped.
     pub fn complete_from(&self) -> u64 {
         self.start_of_last(MAX_EVENTS)
     }
@@ -50,11 +60,11 @@ impl TypedKeys {
 /// A request that is about to be served, and may change what a node holds.
 #[derive(Debug)]
 pub(in crate::cluster) enum PendingWrite {
-    /// A put that is newer than the node's version.
+    /// A put that is newer than the node's version. `op` is its client operation, if it has one.
     Put { op: Option<u64>, key: Key, entry: Entry, cause: &'static str },
-    /// A page of streamed entries, reduced to the keys that the recording has.
+    /// A page of streamed entries, reduced to the [tracked](Recorder::is_tracked) keys.
     Copy(Vec<(Key, Entry)>),
-    /// Keys are removed, for this cause.
+    /// A request that may remove any keys, with the cause to record.
     Removal(&'static str),
 }
 
@@ -70,10 +80,11 @@ impl Recorder {
         lookup.insert(key.clone());
 
         for &node in replicas {
-            // Forget an event that will soon be dropped, so that `record_key` records it again.
-            let recent = self.typed_keys.start_of_last(MAX_EVENTS / 2);
-            if let Some((Some(_), sequence)) = self.held_versions.typed(node, key)
-                && sequence < recent
+            // The node's version may have an old event, which will soon be dropped. If the node is
+            // up, forget that event, so that `record_key` records the version again.
+            let first_recent = self.typed_keys.start_of_last(MAX_EVENTS / 2);
+            if let Some((Some(_version), sequence)) = self.held_versions.typed(node, key)
+                && sequence < first_recent
                 && world.hosts.store(node).is_some()
             {
                 self.held_versions.remove_typed(node, key);
@@ -90,11 +101,12 @@ impl Recorder {
         keys.truncate(MAX_COMMIT_KEYS);
         let placements = keys.iter().map(|key| self.follow_on_ring(world, key)).collect();
 
-        // The picture of the commit needs the `store` events of its keys, from this one on.
+        // Find the oldest `store` event that the page needs to draw the commit. Once that event is
+        // dropped, the recording leaves out the commit too.
         let mut first_store = self.tape.sequence;
         for key in &keys {
             for (node, _) in world.hosts.processes() {
-                if let Some((Some(_), sequence)) = self.held_versions.typed(node, key) {
+                if let Some((Some(_version), sequence)) = self.held_versions.typed(node, key) {
                     first_store = first_store.min(sequence);
                 }
             }
@@ -108,7 +120,7 @@ impl Recorder {
         });
     }
 
-    /// Follows the record that `op` creates, if that is a typed commit.
+    /// Follows the transaction record `key` that `op` creates, if `op` is a typed commit.
     pub fn follow_record(&mut self, world: &World, op: u64, key: &Key) {
         if self.tape.is_typed(op) && !self.follows(key) {
             let record = self.follow_on_ring(world, key);
@@ -117,6 +129,7 @@ impl Recorder {
         }
     }
 
+    /// Follows a key on its current replicas, and returns them.
     fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.follow(world, key, replicas);
@@ -127,8 +140,8 @@ impl Recorder {
         self.typed_keys.lookup.contains(key)
     }
 
-    /// Returns true if a change of `key` must be recorded, or ends a version that is.
-    fn has_key(&self, key: &Key) -> bool {
+    /// Returns true if `key` is followed, or has a `store` event that a change may have to end.
+    fn is_tracked(&self, key: &Key) -> bool {
         self.follows(key) || self.held_versions.contains(key)
     }
 
@@ -139,15 +152,20 @@ impl Recorder {
             Request::Put { key, entry, .. } => {
                 let op = operation_of(envelope);
                 let has_operation = op.is_some_and(|op| self.tape.has_operation(op));
-                let is_shown = has_operation || self.logs.commits_left > 0 || self.has_key(key);
-                if !is_shown || world.hosts.version_at(envelope.to, key) >= Some(entry.version) {
+                // The first few changes of a command are recorded one by one, whatever their key.
+                let is_early_change = self.logs.commits_left > 0;
+                if !(has_operation || is_early_change || self.is_tracked(key)) {
+                    return None;
+                }
+                let held_version = world.hosts.version_at(envelope.to, key);
+                if held_version.is_some_and(|held| held >= entry.version) {
                     return None;
                 }
                 let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
             }
             Request::Absorb { entries, .. } => PendingWrite::Copy(
-                entries.iter().filter(|(key, _)| self.has_key(key)).cloned().collect(),
+                entries.iter().filter(|(key, _)| self.is_tracked(key)).cloned().collect(),
             ),
             Request::Discard { .. } => PendingWrite::Removal("handed over"),
             Request::Drop { .. }
@@ -219,6 +237,7 @@ impl Recorder {
     /// Records the versions of all followed keys on `node`.
     pub fn record_keys(&mut self, world: &World, node: NodeId, cause: &'static str) {
         for key in self.typed_keys.keys.clone() {
+            // After an untyped write, the version may stem from that write, not from `cause`.
             let cause = if self.typed_keys.unrecorded.contains_key(&(node, key.clone())) {
                 "earlier"
             } else {
@@ -228,7 +247,8 @@ impl Recorder {
         }
     }
 
-    /// Records the version of a typed key that a running node holds, unless the recording has it.
+    /// Records the version of a followed key that a running node holds, unless the recording has
+    /// it. `arrived` is the entry that a request has brought to the node, if any.
     fn record_key(
         &mut self,
         world: &World,
@@ -250,12 +270,13 @@ impl Recorder {
                 }
                 "earlier"
             }
+            // The node holds nothing, and the recording does not say otherwise.
             None if version.is_none() => return,
             _ => cause,
         };
 
-        // The entry that has just arrived is preferred, since the store cannot be asked for one
-        // that is only staged.
+        // Prefer the entry that has arrived, because `entry_at` does not return an entry that the
+        // node has yet to write to its WAL file.
         let entry = match arrived {
             Some(entry) if Some(entry.version) == version => Some(entry),
             _ => {
@@ -274,6 +295,7 @@ impl Recorder {
     /// Remembers a `store` event, so that it can be ended when its version is replaced.
     fn hold(&mut self, key: &Key, event: HeldVersion) {
         let Recorder { typed_keys, tape, .. } = self;
+        // Keep only the events that are still in the recording, or whose key is still followed.
         self.held_versions.prune(|key, place| match place {
             Place::Typed(sequence) => {
                 sequence >= typed_keys.complete_from() || typed_keys.lookup.contains(key)
@@ -283,6 +305,7 @@ impl Recorder {
         self.held_versions.insert(key, event);
     }
 
+    /// Ends the `store` events of all versions that are gone.
     pub fn record_all_replaced(&mut self, world: &World) {
         for key in self.held_versions.keys() {
             self.record_replaced(world, &key);
@@ -309,6 +332,7 @@ impl Recorder {
     }
 }
 
+/// Returns the event that `node` holds `entry` for `key`, or nothing if `entry` is `None`.
 fn store_event(
     world: &World,
     node: NodeId,
@@ -339,8 +363,8 @@ fn store_event(
     }
 }
 
-/// Returns the value of an entry; with an intent, a text such as `100 → 90?`; of a record, the
-/// transaction's state.
+/// Returns the value to show for an entry. A transaction record shows `pending` or `committed`, and
+/// a key with an intent shows its old and its tentative value: `100 → 90?`.
 pub(super) fn shown_value(key: &Key, entry: &Entry) -> Option<Value> {
     if key.is_record() {
         let state = if transaction::is_committed(entry.value.as_deref()?) {

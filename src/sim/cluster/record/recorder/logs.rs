@@ -1,6 +1,10 @@
 //! Records the tail of each node's WAL, and its [cache](super::caches), within a shared byte
 //! budget.
 //!
+//! The page that plays a recording shows the last records of each WAL. A [`LogTail`] follows one
+//! WAL's files, and writes a [`RecordedEvent::Log`] to the [`Tape`] when they have changed. The
+//! event either *continues* the recorded tail with the new records, or replaces it.
+//!
 //! Reads bypass the node's disk wrapper, so they hit no injected faults, force no flush, and work
 //! while it is down.
 
@@ -20,28 +24,37 @@ use crate::cluster::world::host::Host;
 
 #[derive(Debug, Default)]
 pub(super) struct LogRecorder {
+    /// One for each of the world's hosts, in the same order.
     tails: Vec<LogTail>,
     pub(super) limit: RateLimit,
-    /// The number of commits and reads of this command that are still recorded at once, so that
-    /// slow motion shows each.
+    /// How many more changes (commits and cache lookups) of the running command bypass the rate
+    /// limit, so that the page's slow motion shows each of them.
     pub(super) commits_left: u32,
 }
 
+/// The end of one node's WAL, and how much of it the recording has.
 #[derive(Debug, Default)]
 struct LogTail {
     node_name: NodeName,
     follower: WalFollower,
     /// The state of the node when its log was last read.
     last_read: Option<LogState>,
-    /// The last records, each with `true` if the recording has it as obsolete.
-    records: Vec<(Record, bool)>,
+    /// The last [`MAX_RECORDS`] records, the oldest first.
+    records: Vec<TailRecord>,
     /// The number of records in the whole log.
     total: usize,
-    /// The number of last records that the recording has without a gap.
+    /// The number of records at the end of the log that the recording has without a gap.
     recorded: usize,
     /// The sequence number of the last synced record.
     synced: u64,
     cache: CacheRecorder,
+}
+
+#[derive(Debug)]
+struct TailRecord {
+    record: Record,
+    /// True if an event has listed the record as obsolete, which means that compaction can free it.
+    is_marked_obsolete: bool,
 }
 
 /// The log is read again only when this has changed.
@@ -63,7 +76,8 @@ impl LogRecorder {
         }
     }
 
-    /// Records changed WALs and caches, subject to the rate limit.
+    /// Records changed WALs and caches, subject to the rate limit. `is_forced` bypasses the limit
+    /// and records longer tails, until such events have used up [`MAX_FORCED_BYTES`].
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.limit.has_changed |= is_forced;
         let is_forced = is_forced && self.limit.forced_bytes < MAX_FORCED_BYTES;
@@ -77,7 +91,8 @@ impl LogRecorder {
 
             self.tails.resize_with(world.hosts.len(), LogTail::default);
             let tails = self.tails.iter_mut().zip(world.hosts.values());
-            // The log comes first, because its tail begins anew with each process.
+            // The log comes first, because its update resets the cache recorder too when the node's
+            // process has changed.
             let events = tails.flat_map(|(tail, host)| {
                 [tail.update(world, host, length), tail.cache.update(host)]
             });
@@ -94,28 +109,29 @@ impl LogTail {
         let bytes = host.process.as_ref().map(|process| process.replica().store().log_bytes());
         let state = LogState { generation: host.generation, bytes };
 
-        // A start may cut the log, and a tail may now stand for another node. Then the log is read
-        // from its beginning.
+        // Read the log from its beginning if the node has crashed or started, which may cut the
+        // log, or if another node has taken this position in the list of hosts.
         let is_same_process = self.last_read.is_some_and(|last| {
             last.generation == host.generation && last.bytes.is_some() == is_up
         });
-        let is_first = self.node_name != host.name || !is_same_process;
-        if is_first {
+        let starts_over = self.node_name != host.name || !is_same_process;
+        if starts_over {
             *self = LogTail { node_name: host.name.clone(), ..LogTail::default() };
         }
 
+        // The number of new records, or `None` if the log was read from its beginning.
         let added = if self.last_read == Some(state) { Some(0) } else { self.read(world, host) };
         self.last_read = Some(state);
 
-        // The files of a node that is down stay as they are, and finding their synced end takes a
-        // scan.
+        // For a node that is down, finding the last synced record takes a scan. Its files stay as
+        // they are, so that is done only once.
         let old_synced = self.synced;
-        if is_first || is_up {
+        if starts_over || is_up {
             self.synced = world.dir.synced_sequence(host, &self.follower);
         }
 
-        // The event continues the recording only if the new records fit into it, and make up
-        // `length` with the recorded ones. Otherwise it begins anew with the last `length` records.
+        // Continue the recorded tail if at most `length` records are new, and the tail then has at
+        // least `length` records. Otherwise replace it by the last `length` records.
         let length = length.min(self.records.len());
         let (count, continues) = match added {
             Some(added) if added <= length && self.recorded + added >= length => (added, true),
@@ -129,13 +145,13 @@ impl LogTail {
         }
 
         let new_records = &self.records[self.records.len() - count..];
-        let records = new_records.iter().map(|(record, _)| describe(world, record)).collect();
+        let records = new_records.iter().map(|new| describe(world, &new.record)).collect();
         let obsolete = if has_same_records { Vec::new() } else { self.newly_obsolete(continues) };
 
         // Only the first event after a crash or a restart describes the loss.
-        let written = self.records.last().map_or(0, |(record, _)| record.sequence);
+        let written = self.records.last().map_or(0, |last| last.record.sequence);
         let lost =
-            if is_first { describe_loss(world, host, written, MAX_LOST_RECORDS) } else { None };
+            if starts_over { describe_loss(world, host, written, MAX_LOST_RECORDS) } else { None };
         Some(RecordedEvent::Log {
             node: host.name.clone(),
             total: self.total,
@@ -147,22 +163,22 @@ impl LogTail {
         })
     }
 
-    /// Returns the numbers of the recorded records that are obsolete. If the recording `continues`,
-    /// it leaves out those that it has returned before.
+    /// Returns the sequence numbers of the recorded records that are obsolete. If the event
+    /// `continues` the tail, the records that an earlier event has listed are left out.
     fn newly_obsolete(&mut self, continues: bool) -> Vec<u64> {
         let mut obsolete = ObsoleteRecords::default();
-        for (record, _) in &self.records {
+        for TailRecord { record, .. } in &self.records {
             obsolete.push(&record.body);
         }
 
         let unrecorded = self.records.len().saturating_sub(self.recorded);
         let mut numbers = Vec::new();
-        let records = self.records.iter_mut().zip(obsolete.finish());
-        for ((record, is_marked), obsolete_bytes) in records.skip(unrecorded) {
-            let is_reported = continues && *is_marked;
+        let recorded = self.records.iter_mut().zip(obsolete.finish()).skip(unrecorded);
+        for (TailRecord { record, is_marked_obsolete }, obsolete_bytes) in recorded {
+            let is_reported = continues && *is_marked_obsolete;
             if obsolete_bytes.is_some() && !is_reported {
                 numbers.push(record.sequence);
-                *is_marked = true;
+                *is_marked_obsolete = true;
             }
         }
         numbers
@@ -188,14 +204,16 @@ impl LogTail {
             self.total = 0;
         }
         self.total += count;
-        self.records.extend(last.into_iter().map(|record| (record, false)));
+        let unmarked = |record| TailRecord { record, is_marked_obsolete: false };
+        self.records.extend(last.into_iter().map(unmarked));
         self.records.drain(..self.records.len().saturating_sub(MAX_RECORDS));
         if continues { Some(count) } else { None }
     }
 }
 
-/// Describes the loss in the last crash of a host, with its last `limit` records. The files end
-/// with the record number `written`. Returns `None` after a kill that took nothing, as most do.
+/// Describes the records that a host lost in its last crash, and lists the last `limit` of them.
+/// `written` is the sequence number of the last record in its files. Returns `None` if the host has
+/// not crashed, or was killed without losing a record, which is the usual case.
 pub(in crate::cluster) fn describe_loss(
     world: &World,
     host: &Host,
@@ -203,6 +221,7 @@ pub(in crate::cluster) fn describe_loss(
     limit: usize,
 ) -> Option<LogLoss> {
     let crashed = host.crashed_log.as_ref()?;
+    // The last record that survived. Once the node has restarted, its files have newer ones too.
     let after = crashed.recovered.unwrap_or(written);
     let count = crashed.appended.saturating_sub(after);
     let power_loss = crashed.is_power_loss;
@@ -260,6 +279,7 @@ pub(in crate::cluster) fn describe(
     LogRecord::Control(sequence, kind, text)
 }
 
+/// Describes a node's election state: its term and its vote.
 fn describe_ballot(world: &World, encoded: &[u8]) -> String {
     match HardState::decode_positions(encoded) {
         Some((term, Some(node), _)) => format!("term {term}, vote for {}", world.hosts.name(node)),
@@ -269,10 +289,11 @@ fn describe_ballot(world: &World, encoded: &[u8]) -> String {
     }
 }
 
-/// The records of one event: few under load or with many nodes, more after a command.
+/// The bounds on the records in one event. An event within the rate limit uses the lower bound.
 const MIN_RECORDS: usize = 3;
 const MAX_RECORDS: usize = 20;
+/// A forced event has its node's share of this many records, within those bounds.
 const RECORDS_OF_ALL_NODES: usize = 200;
 const MAX_LOST_RECORDS: usize = 5;
-/// Enough for some 500 typed writes. Later ones wait for the rate limit.
+/// Enough for some 500 writes typed at the prompt. Later ones wait for the rate limit.
 const MAX_FORCED_BYTES: u64 = 200_000;

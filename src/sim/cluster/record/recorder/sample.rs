@@ -1,4 +1,6 @@
-//! Keeps the sample of keys that the page draws as dots.
+//! Keeps the [sample](KeySample) of keys that the web page draws as dots: the keys whose token ends
+//! in at least `zeros` zero bits. When the sample gets too large, `zeros` grows, which halves it.
+//! Changes are collected until `record` appends them to the recording as one `Keys` event.
 //!
 //! The sample is updated from client replies, because listing all keys after each command would
 //! slow scripts down. A put that timed out counts as stored. The sample is rebuilt after a ring
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use kvsim_core::node::ClientOp;
 use kvsim_core::storage::record::RecordBody;
 use kvsim_core::storage::wal::WalFollower;
-use kvsim_core::types::{Entry, Key, NodeId, Time};
+use kvsim_core::types::{Entry, Key, NodeId, Time, Version};
 
 use super::state::RateLimit;
 use super::tape::Tape;
@@ -24,18 +26,34 @@ use crate::cluster::world::clients::PendingClient;
 #[derive(Debug, Default)]
 pub(super) struct KeySampler {
     sample: KeySample,
-    /// The wrapping sum of the sample's tokens, from which the id of its event is made.
-    sum: u64,
+    /// The wrapping sum of the sample's tokens. It is hashed into the id of the `Keys` event, so
+    /// that equal samples get the same id.
+    token_sum: u64,
     /// The virtual times at which keys of the sample expire.
     expiries: BTreeMap<Key, Time>,
     /// No key expires before this time.
     next_expiry: Time,
     /// The changes that are not recorded yet.
     change: SampleChange,
+    /// Limits how often they are recorded.
     limit: RateLimit,
-    /// True from a power loss until the next recording. The files are cut only after the crash is
-    /// observed.
+    /// Set at a power loss, so that the next `record` drops the lost keys. They cannot be found at
+    /// once, because the files are truncated only after the observers have seen the crash.
     pub(super) has_lost_power: bool,
+}
+
+/// One node's copy of a key. Copies are ordered by version first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyCopy {
+    version: Version,
+    has_value: bool,
+}
+
+impl KeyCopy {
+    fn of(entry: &Entry) -> KeyCopy {
+        let has_value = entry.value.is_some() || entry.intent().is_some();
+        KeyCopy { version: entry.version, has_value }
+    }
 }
 
 impl KeySampler {
@@ -52,10 +70,10 @@ impl KeySampler {
         }
     }
 
-    /// Rebuilds the sample from the stored keys. If there are many, only the candidates are listed.
+    /// Rebuilds the sample from the keys that the nodes store.
     pub fn reset_from(&mut self, world: &World) {
-        // The sample takes the keys whose token ends in enough zero bits. If it needs more than
-        // `ZEROS` of them, no other key could be in it.
+        // Listing all keys is slow, so first try the sixteenth whose token ends in four zero bits.
+        // If even those are too many for the sample, no other key could be in it.
         const ZEROS: u32 = 4;
         let candidates =
             world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
@@ -91,17 +109,13 @@ impl KeySampler {
         }
     }
 
-    /// Drops the keys whose value is now neither on a running node nor in the log of one that is
-    /// down.
+    /// Drops the keys that a power loss has left without a value: no node has a copy, or the newest
+    /// copy is a tombstone.
     #[cold]
     fn drop_lost_keys(&mut self, world: &World) {
-        // For each key, the newest version so far, and whether it has a value.
-        let mut newest: BTreeMap<_, _> =
+        // The newest copy of each key that has been found so far.
+        let mut copies: BTreeMap<Key, Option<KeyCopy>> =
             self.sample.keys.iter().map(|key| (key.clone(), None)).collect();
-        let keep_newer = |known: &mut Option<_>, entry: &Entry| {
-            let has_value = entry.value.is_some() || entry.intent().is_some();
-            *known = (*known).max(Some((entry.version, has_value)));
-        };
 
         // Read the logs of the nodes that are down.
         for host in world.hosts.values().filter(|host| host.process.is_none()) {
@@ -111,27 +125,27 @@ impl KeySampler {
                 usize::MAX,
                 &mut |record| {
                     if let RecordBody::Version { key, entry } = &record.body
-                        && let Some(known) = newest.get_mut(key)
+                        && let Some(newest) = copies.get_mut(key)
                     {
-                        keep_newer(known, entry);
+                        *newest = (*newest).max(Some(KeyCopy::of(entry)));
                     }
-                    true
+                    true // keep reading
                 },
             );
         }
 
         // Ask the running nodes.
-        for (key, mut known) in newest {
+        for (key, mut newest) in copies {
             for &node in world.hosts.ids() {
                 let Some(version) = world.hosts.version_at(node, &key) else { continue };
-                match world.hosts.entry_at(node, &key).flatten() {
-                    Some(entry) => keep_newer(&mut known, &entry),
-                    // An entry that is only staged cannot be read, and keeps its dot.
-                    None => known = known.max(Some((version, true))),
-                }
+                let copy = match world.hosts.entry_at(node, &key).flatten() {
+                    Some(entry) => KeyCopy::of(&entry),
+                    // An entry that is only staged cannot be read, so assume that it has a value.
+                    None => KeyCopy { version, has_value: true },
+                };
+                newest = newest.max(Some(copy));
             }
-            let has_value = matches!(known, Some((_, true)));
-            if !has_value {
+            if !newest.is_some_and(|copy| copy.has_value) {
                 self.remove(&key);
             }
         }
@@ -151,7 +165,8 @@ impl KeySampler {
         }
     }
 
-    /// Records the changes, subject to the rate limit.
+    /// Drops lost and expired keys, and appends the changes to `tape` if the rate limit allows it.
+    /// `is_forced` asks to bypass the limit, as at the end of a command.
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         if mem::take(&mut self.has_lost_power) {
             self.drop_lost_keys(world);
@@ -170,10 +185,12 @@ impl KeySampler {
         self.limit.run(now, is_forced, || {
             let zeros = self.sample.zeros;
             let change = Arc::new(SampleChange { zeros, ..mem::take(&mut self.change) });
-            tape.keep(now, [RecordedEvent::Keys { id: content_id(&(self.sum, zeros)), change }])
+            let id = content_id(&(self.token_sum, zeros));
+            tape.keep(now, [RecordedEvent::Keys { id, change }])
         });
     }
 
+    /// Adds a key if it belongs to the sample, and replaces its expiry.
     fn insert(&mut self, key: &Key, expiry: Option<Time>) {
         let zeros = self.sample.zeros;
         let is_new = self.sample.offer(key);
@@ -181,7 +198,7 @@ impl KeySampler {
             // The sample was full, and has been thinned out.
             self.note_all();
         } else if is_new {
-            self.sum = self.sum.wrapping_add(key.token().0);
+            self.token_sum = self.token_sum.wrapping_add(key.token().0);
             self.note(key, true);
         }
 
@@ -198,7 +215,7 @@ impl KeySampler {
 
     fn remove(&mut self, key: &Key) {
         if self.sample.keys.remove(key) {
-            self.sum = self.sum.wrapping_sub(key.token().0);
+            self.token_sum = self.token_sum.wrapping_sub(key.token().0);
             self.note(key, false);
         }
     }
@@ -209,10 +226,10 @@ impl KeySampler {
         self.limit.has_changed = true;
     }
 
-    /// Replaces those changes with the whole sample.
+    /// Replaces the changes that are not recorded yet with the whole sample.
     fn note_all(&mut self) {
         let keys = &self.sample.keys;
-        self.sum = keys.iter().fold(0, |sum, key| sum.wrapping_add(key.token().0));
+        self.token_sum = keys.iter().fold(0, |sum, key| sum.wrapping_add(key.token().0));
         self.change.is_reset = true;
         self.change.keys = keys.iter().map(|key| (key.clone(), true)).collect();
         self.limit.has_changed = true;
@@ -221,8 +238,6 @@ impl KeySampler {
 
 #[cfg(test)]
 mod tests {
-    use kvsim_core::types::Version;
-
     use super::*;
     use crate::cluster::{Backing, Cluster, ClusterConfig};
 

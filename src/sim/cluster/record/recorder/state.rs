@@ -1,4 +1,16 @@
-//! Records the state of ring, network and nodes by comparing it with what was recorded last.
+//! Records the state of the cluster on the [`Tape`], the list of events that a browser page plays.
+//! Each part is compared with its last recorded event, and is recorded only if it differs:
+//!
+//! | part | content | recorded |
+//! |---|---|---|
+//! | *shape* | the ring, the faults, and each node's state | at every change |
+//! | *figures* | each node's metrics | within a [`RateLimit`] |
+//! | *views* | each node's beliefs about the members and the leader | within a [`RateLimit`] |
+//! | queues | the length of each node's request queue | as [`QueueSamples`] |
+//!
+//! The last three are the *details*. A *forced* recording (`is_forced`) does not wait for their
+//! limits, as long as a separate budget lasts. The recorder forces one, for example, between
+//! commands. All times are virtual.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +24,7 @@ use crate::api::recording::{
 };
 use crate::cluster::world::World;
 
-/// The state as it was recorded last. A node's *figures* are its metrics, and its *view* is what it
-/// believes about the members and the leader.
+/// The state as it was recorded last, and the limits on recording it again.
 #[derive(Debug, Default)]
 pub(super) struct StateRecorder {
     ring: Option<RecordedEvent>,
@@ -31,29 +42,36 @@ pub(super) struct StateRecorder {
 #[derive(Debug, Default)]
 struct QueueSamples {
     last: Option<RecordedEvent>,
+    /// The number of samples recorded.
     count: u64,
+    /// The time at which the next sample is due.
     next: Time,
 }
 
-/// A token bucket that limits the bytes recorded of something which can change all the time.
+/// Limits the bytes recorded for a state that can change all the time.
+///
+/// It is a token bucket that holds [`BURST_BYTES`], and regains one byte every [`MICROS_PER_BYTE`].
+/// The size of a recording is known only afterwards, so a recording may overdraw the bucket. The
+/// next one then waits until the debt is paid.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
+    /// True if the state may have changed since it was recorded. The owner sets it.
     pub has_changed: bool,
     /// The earliest time of the next recording.
     next: Time,
     /// The time at which the bucket is full again.
     full_at: Time,
-    /// The bytes recorded at the end of commands, which bypass the token bucket.
+    /// The bytes of forced recordings. They bypass the bucket, up to [`MAX_FORCED_BYTES`].
     pub forced_bytes: u64,
 }
 
 impl RateLimit {
-    /// Calls `record` if something has changed and the limit allows it. `record` returns the number
+    /// Calls `record` if the state has changed and the limit allows it. `record` returns the number
     /// of bytes recorded.
     #[inline]
     pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
         if self.is_due(now) || (self.has_changed && is_forced) {
-            self.record(now, is_forced, record);
+            self.record_and_charge(now, is_forced, record);
         }
     }
 
@@ -63,15 +81,17 @@ impl RateLimit {
         self.has_changed && now >= self.next
     }
 
+    /// Calls `record`, and charges its bytes to the forced budget if possible, or else to the
+    /// bucket. Does nothing if neither has room.
     #[cold]
-    fn record(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+    fn record_and_charge(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
         if is_forced && self.forced_bytes < MAX_FORCED_BYTES {
             self.forced_bytes += record() as u64;
             self.has_changed = false;
         } else if now >= self.next {
-            let cost = Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
-            self.full_at = self.full_at.max(now) + cost;
-            // The bucket has room again as soon as it is less than one burst from being full.
+            let refill_time = Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
+            self.full_at = self.full_at.max(now) + refill_time;
+            // Any debt is paid when only the refill of one whole bucket is left.
             let has_room_at = self.full_at - Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE);
             self.next = has_room_at.max(now + MIN_INTERVAL);
             self.has_changed = false;
@@ -89,6 +109,7 @@ impl StateRecorder {
         let new = &self.faults;
         tape.keep(world.now, if_new(Some(network_event(&old)), network_event(new)));
 
+        // Forget the removed nodes, and record the state and the faults of the others.
         self.nodes.retain(|id, _| world.hosts.contains(*id));
         for (id, host) in world.hosts.iter() {
             let faults =
@@ -98,7 +119,7 @@ impl StateRecorder {
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
-        // Mark the faults that have ended or begun on the timeline.
+        // Put a mark on the page's timeline for each fault that has ended or begun.
         let ended = old
             .iter()
             .filter(|fault| !new.contains(fault))
@@ -109,11 +130,12 @@ impl StateRecorder {
             .map(|fault| mark(MarkKind::Fault, fault.to_string()));
         tape.keep(world.now, ended.chain(begun));
 
+        // A new shape may change the details too.
         self.figures_limit.has_changed = true;
         self.views_limit.has_changed = true;
     }
 
-    /// Records changed metrics, subject to the rate limit.
+    /// Records the figures that have changed, subject to the rate limit.
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let name_of = |id| world.hosts.shared_name(id);
         self.figures_limit.run(world.now, is_forced, || {
@@ -125,10 +147,11 @@ impl StateRecorder {
         });
     }
 
-    /// Marks a node's metrics as outdated, unless they already are.
+    /// Tells the page that a node's recorded figures are outdated, unless it was told already. The
+    /// node is then *uncounted* until its next figures.
     #[inline]
     pub fn mark_uncounted(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
-        // Without its last figures the next ones are recorded, even if they are the same.
+        // Forget the last figures, so that the next ones are recorded even if they are the same.
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;
             let event = RecordedEvent::Uncounted { node: world.hosts.shared_name(node) };
@@ -158,13 +181,14 @@ impl StateRecorder {
         }
     }
 
+    /// Returns true if requests may be waiting in queues, which needs nodes with a capacity.
     #[inline]
     fn has_queues(&self, world: &World) -> bool {
         // The queues still drain after the capacity is turned off.
         world.config.capacity.is_some() || self.queues.last.is_some()
     }
 
-    /// Records changed metrics and views, subject to their rate limits.
+    /// Records the figures, queues and views that have changed, subject to their limits.
     pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.record_figures(world, tape, is_forced);
         if self.has_queues(world) {
@@ -194,7 +218,8 @@ impl StateRecorder {
 }
 
 impl Recorder {
-    /// Detects that a node has learned of a new leader or term, which nodes do not report.
+    /// Marks the views as changed if the node that has just handled a timer, gossip or an election
+    /// message has a new term, or has found or lost its leader. Nodes report no event for that.
     pub fn after_agent(&mut self, world: &World) {
         let Some(id) = self.active_agent.take() else { return };
         let (Some(agent), Some(host)) = (world.hosts.agent(id), world.hosts.get(id)) else {
@@ -215,9 +240,10 @@ fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedE
     if last.as_ref() == Some(&event) { None } else { Some(event) }
 }
 
-/// 40 KB in ten minutes, after the burst.
+/// The time in which a [`RateLimit`] regains one byte: 40 KB in ten minutes.
 const MICROS_PER_BYTE: u64 = 15_000;
 const BURST_BYTES: u64 = 30_000;
+/// The minimum time between two unforced recordings of the same part.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_FORCED_BYTES: u64 = 500_000;
 /// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten

@@ -1,13 +1,23 @@
 //! Bounded storage for the events of a recording.
 //!
-//! Every state change is kept. Operations and messages are far more numerous, so each [`Sample`]
-//! keeps a random fraction and lowers it whenever the sample is full (adaptive sampling: Wegman;
-//! Flajolet 1990). An operation's events are kept or dropped together. Recent operations are
-//! buffered, because a write may turn out to be lost later. Counters cover all outcomes, in spans
-//! that grow with the session.
+//! Every state change is kept permanently. Operations and messages are far more numerous, so the
+//! tape shows only some of them, and counts the outcomes of all. Their events form *groups*, such
+//! as all events of one operation, which are kept or dropped as a whole. A group is kept while it
+//! is one of these:
 //!
-//! Everything shares one byte budget. When it runs out, the plain samples shrink first, then the
-//! largest sample of marked operations. Each keeps a minimum.
+//! - *Typed*: one of the last operations that the user's own commands started.
+//! - In a [`Sample`]. There is one for each kind of group, so that common kinds do not crowd out
+//!   rare ones. The *marked* samples hold the operations of special interest, such as stale reads.
+//! - *Recent*: running, or one of the last operations to end. This does not show it. But a write
+//!   may turn out to be lost later, and can then still join a sample.
+//!
+//! # Sampling
+//! Each group that is offered to a sample draws a random *rank*, and the sample keeps the groups at
+//! or above its `min_rank`. When the sample is full, it raises `min_rank` and drops the groups
+//! below, so it stays a uniform sample (adaptive sampling: Wegman; Flajolet 1990).
+//!
+//! Everything shares one byte budget. When it runs out, the unmarked samples shrink first, then the
+//! largest marked one. Each keeps a minimum.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -26,13 +36,14 @@ pub(super) struct Tape {
     pub(super) sequence: u64,
     permanent: Vec<TimedEvent>,
     permanent_bytes: usize,
-    /// Every message is looked up here, and most are not found.
+    /// A hash map, because every message is looked up here, and most are not found.
     groups: HashMap<GroupId, EventGroup, ByToken<0>>,
     samples: BTreeMap<Sample, SampleState>,
     /// The operations that ended last.
     recent: VecDeque<u64>,
     /// The operations that were typed last, in ascending order.
     typed: VecDeque<u64>,
+    /// The counts of all outcomes, by span of time.
     activity: TimeSeries<Activity>,
 }
 
@@ -60,6 +71,7 @@ impl Hash for GroupId {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(scatter(match *self {
             GroupId::Message(id) => id.into(),
+            // Flip the bits, so that these do not collide with the message of the same number.
             GroupId::Single(number) | GroupId::Operation(number) => !number,
         }));
     }
@@ -69,10 +81,10 @@ impl Hash for GroupId {
 #[derive(Debug, Default)]
 struct EventGroup {
     events: Vec<TimedEvent>,
-    /// The sample that it is in, and its rank there.
-    sample: Option<(Sample, u32)>,
+    sample: Option<(Sample, Rank)>,
     /// The size of its events, while it is in a sample.
     bytes: usize,
+    /// True if the user ran the operation with `explain`.
     is_explained: bool,
     is_typed: bool,
     is_recent: bool,
@@ -80,7 +92,10 @@ struct EventGroup {
     version: Option<Version>,
 }
 
-/// The samples. An operation that qualifies for two goes to the later one.
+/// A group's random priority within a sample. The lowest ranks are dropped first.
+type Rank = u32;
+
+/// The samples. An operation that qualifies for two goes to the one that is listed later.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Sample {
     /// Gossip and heartbeats.
@@ -89,10 +104,13 @@ pub(super) enum Sample {
     Background,
     /// Hints for keys that a person has typed.
     TypedKeys,
+    /// Any client operation. The samples after this one are marked.
     Operations,
     Failed,
+    /// Stale reads.
     Stale,
     Conflict,
+    /// Lost writes.
     Lost,
     Explained,
 }
@@ -125,13 +143,15 @@ impl Sample {
 
 #[derive(Debug, Default)]
 struct SampleState {
+    /// The number of ranks drawn so far, whether or not their groups were kept.
     offered: u64,
     bytes: usize,
-    /// The lowest rank that is kept. Ranks are uniformly distributed.
-    min_rank: u32,
+    /// The lowest rank that is kept.
+    min_rank: Rank,
 }
 
 impl EventGroup {
+    /// Returns true if the group's events appear in the recording.
     fn is_shown(&self) -> bool {
         self.is_typed || self.sample.is_some()
     }
@@ -171,8 +191,8 @@ impl Tape {
         }
     }
 
-    /// Returns true if a group can hold another message. A long timeout allows any number of
-    /// retries.
+    /// Returns true if a group exists and can hold another message. Groups need a limit, because an
+    /// operation with a long timeout may resend its requests any number of times.
     pub fn has_room(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
@@ -188,16 +208,16 @@ impl Tape {
         self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
     }
 
-    /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first
-    /// one always is.
-    pub fn draw(&mut self, sample: Sample) -> Option<u32> {
+    /// Draws the rank of the next candidate for a sample. Returns `None` if the rank is too low to
+    /// be kept. A sample's first candidate gets the highest rank, so it is never dropped.
+    pub fn draw(&mut self, sample: Sample) -> Option<Rank> {
         let state = self.samples.entry(sample).or_default();
-        // A hash stands in for a random number, so recording draws nothing from the streams of the
-        // run.
+        // A hash stands in for a random number. Drawing one from the simulation would make a
+        // recorded run differ from an unrecorded one.
         let rank = if state.offered == 0 {
-            u32::MAX
+            Rank::MAX
         } else {
-            xxh3_64(&state.offered.to_le_bytes()) as u32
+            xxh3_64(&state.offered.to_le_bytes()) as Rank
         };
         state.offered += 1;
         if rank >= state.min_rank { Some(rank) } else { None }
@@ -210,12 +230,15 @@ impl Tape {
         }
     }
 
-    /// Puts a group into a sample, unless it is in a later one, or has a higher rank in this one.
-    pub fn place(&mut self, id: GroupId, sample: Sample, rank: u32) {
+    /// Puts a group into a sample with a `rank` from [`Tape::draw`]. Does nothing if the group is
+    /// in a sample that is listed later, or already has at least that rank in this one.
+    pub fn place(&mut self, id: GroupId, sample: Sample, rank: Rank) {
         let group = self.groups.entry(id).or_default();
-        if group.sample >= Some((sample, rank)) {
+        if group.sample.is_some_and(|current| current >= (sample, rank)) {
             return;
         }
+
+        // Take the group's bytes out of its old sample, or measure them for the first time.
         match group.sample.replace((sample, rank)) {
             Some((old, _)) => self.samples.entry(old).or_default().bytes -= group.bytes,
             None => group.bytes = group.events.iter().map(|timed| json_len(&timed.event)).sum(),
@@ -236,17 +259,18 @@ impl Tape {
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
             let is_over_budget = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
 
-            // Plain samples shrink before marked ones, and the largest first.
             let oversized = self.samples.iter_mut().filter(|(sample, state)| {
-                state.min_rank < u32::MAX && state.bytes > sample.max_bytes(is_over_budget)
+                let can_shrink = state.min_rank < Rank::MAX;
+                can_shrink && state.bytes > sample.max_bytes(is_over_budget)
             });
+            // Unmarked samples shrink before marked ones, and among these the largest first.
             let victim = oversized.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             let Some((sample, state)) = victim else { return };
 
-            // Drop an eighth or a half of the sample. Small steps use the budget well. Large ones
-            // spare a live page, which is sent the events again after each.
+            // Drop an eighth of a marked sample, because small steps use the budget well. Drop half
+            // of any other, because every step makes `kvsim ui` send its page the events again.
             let divisor = if sample.is_marked() { 8 } else { 2 };
-            state.min_rank += (u32::MAX - state.min_rank).div_ceil(divisor);
+            state.min_rank += (Rank::MAX - state.min_rank).div_ceil(divisor);
 
             self.groups.retain(|_, group| {
                 if let Some((group_sample, rank)) = group.sample
@@ -266,12 +290,13 @@ impl Tape {
         self.update_group(op, |group| group.is_explained = true);
     }
 
-    /// Returns the number of stale, failed, lost and explained operations that are not shown with
-    /// their messages.
+    /// Returns the number of marked operations that the recording counts but does not show: those
+    /// offered to a marked sample, less those that are kept.
     pub fn only_counted(&self) -> u64 {
         let is_shown =
             |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
 
+        // Count the explained operations, and the marks whose first operation is shown.
         let mut kept = 0;
         for group in self.groups.values().filter(|group| group.is_shown()) {
             if group.is_explained {
@@ -291,9 +316,10 @@ impl Tape {
         offered.saturating_sub(kept)
     }
 
+    /// Creates the group of a new operation, and offers it to the sample of all operations.
     pub fn start_operation(&mut self, op: u64, is_typed: bool) {
         let group = EventGroup {
-            events: Vec::with_capacity(18),
+            events: Vec::with_capacity(INITIAL_GROUP_CAPACITY),
             is_typed,
             is_recent: true,
             ..EventGroup::default()
@@ -305,6 +331,8 @@ impl Tape {
         }
     }
 
+    /// Notes the version that an operation has `written`. Its group stays for as long as it is
+    /// among the last [`RECENT_OPERATIONS`] to end.
     pub fn end_operation(&mut self, op: u64, written: Option<Version>) {
         self.update_group(op, |group| group.version = written);
         if let Some(oldest) = push_bounded(&mut self.recent, op, RECENT_OPERATIONS) {
@@ -338,10 +366,11 @@ impl Tape {
         writers.max()
     }
 
+    /// Adds outcomes to the counts. If there are too many spans of time, doubles their length.
     pub fn count(&mut self, at: Time, activity: Activity) {
         self.activity.add(at, activity);
         while self.activity.spans.len() > MAX_SPANS {
-            self.activity.join();
+            self.activity.double_spans();
         }
     }
 
@@ -388,9 +417,11 @@ impl io::Write for ByteCounter {
 const MAX_TYPED_OPERATIONS: usize = 150;
 /// Operations that can still be marked after their end.
 const RECENT_OPERATIONS: usize = 2_048;
+const INITIAL_GROUP_CAPACITY: usize = 18;
 const MAX_GROUP_EVENTS: usize = 120;
 const MAX_SPANS: usize = 320;
-/// 1 MB, less the page (180 KB), the counts (30 KB) and a transcript.
+/// The share of the events in a saved page of 1 MB. The rest goes to the page's code (180 KB), the
+/// counts (30 KB) and a transcript.
 const BUDGET_BYTES: usize = 760_000;
 /// The usual size of a typed operation with its command and answer.
 const TYPED_OPERATION_BYTES: usize = 2_500;

@@ -1,5 +1,7 @@
-//! Turns observations into the events of the trace. Changing a word here changes the hash of every
-//! seed.
+//! Turns observations into the events of the [trace](super). An event is *hashed* into the run's
+//! event hash, and *kept* for display. *Chatter*, routine gossip and heartbeats, is only hashed.
+//!
+//! The words of an event are hashed too, so changing one here changes the hash of every seed.
 
 use kvsim_core::node::{Durability, NodeEvent};
 use kvsim_core::protocol::agent::{AgentEvent, LeaderTask};
@@ -19,6 +21,26 @@ use crate::cluster::world::observation::{
     ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink,
 };
 
+/// The digest of an event that does not hash the contents of its message.
+const NO_DIGEST: u64 = 0;
+
+/// The two ends of a message: the `node` at which an event happens, and its `peer`.
+#[derive(Clone, Copy)]
+struct Ends {
+    node: NodeId,
+    peer: NodeId,
+}
+
+impl Ends {
+    fn at_sender(envelope: &Envelope) -> Ends {
+        Ends { node: envelope.from, peer: envelope.to }
+    }
+
+    fn at_receiver(envelope: &Envelope) -> Ends {
+        Ends { node: envelope.to, peer: envelope.from }
+    }
+}
+
 impl Sink for Trace {
     #[inline(always)]
     fn observe(&mut self, world: &World, observation: Observation) {
@@ -26,35 +48,36 @@ impl Sink for Trace {
         match observation {
             Observation::Sent { envelope, .. } => {
                 if envelope.travels() {
-                    let ends = [envelope.from, envelope.to];
+                    let ends = Ends::at_sender(envelope);
                     let digest = message_digest(envelope);
                     self.record_message(now, envelope, ends, EventKind::Send, digest);
                 }
             }
             Observation::Duplicated(envelope) => {
-                let ends = [envelope.from, envelope.to];
-                self.record_message(now, envelope, ends, EventKind::Duplicate, 0);
+                let ends = Ends::at_sender(envelope);
+                self.record_message(now, envelope, ends, EventKind::Duplicate, NO_DIGEST);
             }
             Observation::Receiving { envelope, number, .. } if envelope.travels() => {
                 // The message was hashed when it was sent, so its number identifies it.
                 self.hash_numbers([now.0, number]);
-                self.keep_message(now, envelope, [envelope.to, envelope.from], EventKind::Deliver);
+                self.keep_message(now, envelope, Ends::at_receiver(envelope), EventKind::Deliver);
             }
+            // A node's message to itself has no send event.
             Observation::Receiving { envelope, .. } => {
-                let ends = [envelope.to, envelope.from];
-                self.record_message(now, envelope, ends, EventKind::Local, 0);
+                let ends = Ends::at_receiver(envelope);
+                self.record_message(now, envelope, ends, EventKind::Local, NO_DIGEST);
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                let ends = [envelope.to, envelope.from];
+                let ends = Ends::at_receiver(envelope);
                 self.record(message_event(now, envelope, ends, EventKind::Drop));
             }
             Observation::Lost { envelope, cause, .. } => {
                 let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };
-                self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
+                self.record_message(now, envelope, Ends::at_receiver(envelope), kind, NO_DIGEST);
             }
             Observation::Partitioned(partition) => self.record_partition(now, partition),
-            // These are frequent and make no event, so they are spared the call.
+            // These are frequent and make no event, so skip the call of `event_of`.
             Observation::Stepping
             | Observation::Stepped
             | Observation::Playing(_)
@@ -70,26 +93,25 @@ impl Sink for Trace {
 }
 
 impl Trace {
-    /// Hashes a message, and keeps it among the latest events. The event happens at `node`, and
-    /// `peer` is the node at the other end.
+    /// Hashes a message, and keeps it among the latest events.
     fn record_message(
         &mut self,
         now: Time,
         envelope: &Envelope,
-        [node, peer]: [NodeId; 2],
+        Ends { node, peer }: Ends,
         kind: EventKind,
         digest: u64,
     ) {
         let numbers = [now.0, node.0.into(), peer.0.into(), message_number(envelope), digest];
         self.hash_fields(numbers, kind, EventTopic::Message(envelope.kind()), envelope.key());
-        self.keep_message(now, envelope, [node, peer], kind);
+        self.keep_message(now, envelope, Ends { node, peer }, kind);
     }
 
     /// Keeps a message unless it is chatter: three idle nodes send a hundred of those per second.
     ///
     /// A delivery has its own copy of the details, because the send event may be evicted first.
     #[inline(always)]
-    fn keep_message(&mut self, now: Time, envelope: &Envelope, ends: [NodeId; 2], kind: EventKind) {
+    fn keep_message(&mut self, now: Time, envelope: &Envelope, ends: Ends, kind: EventKind) {
         if !self.is_hash_only && !envelope.is_chatter() {
             self.total += 1;
             self.keep(message_event(now, envelope, ends, kind));
@@ -210,11 +232,14 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
             number: epoch,
             ..at(leader, EventKind::Change)
         },
-        Observation::ChangeLost { leader, origin } => TraceEvent {
-            what: end_topic(origin, false),
-            number: epoch,
-            ..at(leader, EventKind::Change)
-        },
+        Observation::ChangeLost { leader, origin } => {
+            let is_complete = false;
+            TraceEvent {
+                what: end_topic(origin, is_complete),
+                number: epoch,
+                ..at(leader, EventKind::Change)
+            }
+        }
         Observation::ChangeEnded { leader, origin, outcome, .. } => {
             let peer = match *origin {
                 ChangeOrigin::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => {
@@ -222,6 +247,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
                 }
                 _ => None,
             };
+            // A repair shows how many keys it has copied, and any other change shows the epoch.
             let number = match outcome {
                 ChangeOutcome::Complete(moved) if origin.is_repair() => {
                     moved.pairs.values().map(|pair| pair.keys).sum()
@@ -284,7 +310,8 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
     })
 }
 
-/// Returns the trace's kind, peer and number for a gossip event.
+/// Returns the trace's kind, peer and number for a gossip event. The number is the incarnation, phi
+/// in thousandths, or 0 if the event has neither.
 fn membership_event(event: &MembershipEvent) -> (EventKind, Option<NodeId>, u64) {
     match *event {
         MembershipEvent::Joined { node } => (EventKind::Meet, Some(node), 0),
@@ -326,12 +353,12 @@ fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
     Words(if is_complete { complete } else { aborted })
 }
 
-/// Describes a message as `node` sees it. `peer` is the node at the other end.
+/// Describes a message as `node` sees it.
 #[inline(always)]
 fn message_event(
     now: Time,
     envelope: &Envelope,
-    [node, peer]: [NodeId; 2],
+    Ends { node, peer }: Ends,
     kind: EventKind,
 ) -> TraceEvent {
     TraceEvent {

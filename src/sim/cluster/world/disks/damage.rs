@@ -1,4 +1,8 @@
 //! Damages the files of a node: power loss, bit rot, wiping, and restoring a backup.
+//!
+//! Recovery mistakes a flipped bit in the records of the last fsync for a torn write, and drops
+//! those records without noticing the loss. kvsim does not promise to survive that, so bit rot is
+//! first tried out on recovery, and some bits are avoided.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -22,8 +26,8 @@ impl ClusterDir {
         let disk = self.disk_of(name);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
-        // The new boot id comes first: a node that has lost data without knowing it would answer
-        // reads.
+        // Save the new boot id before dropping any data. If saving failed afterwards, the node
+        // would not know that it has lost data, and would answer reads.
         self.count_power_loss(name)?;
         let unsynced_bytes = disk
             .power_loss_torn(&mut || self.crash_rng.next_u64())
@@ -67,12 +71,11 @@ impl ClusterDir {
         }
     }
 
-    /// Flips a random bit in a node's log. It avoids a bit that would destroy an accepted topology
-    /// without recovery noticing.
+    /// Flips a random bit in a crashed node's WAL. It avoids a bit that would destroy an accepted
+    /// topology without recovery noticing.
     ///
-    /// Damage to the records of the last sync looks like a torn tail, and is outside the fault
-    /// contract. The checkers allow for a write or a vote that is lost in this way. But if an epoch
-    /// gets two topologies, no invariant holds.
+    /// The checkers allow for a write or a vote that is lost unnoticed. But a voter that forgets
+    /// an accepted topology could let one epoch get two topologies, and then no invariant holds.
     fn rot(&mut self, disk: &dyn Disk, name: &str, options: StoreOptions) -> std::io::Result<()> {
         let segments: Vec<String> =
             disk.list(name)?.into_iter().filter(|file| file.ends_with(".wal")).collect();
@@ -111,18 +114,19 @@ impl ClusterDir {
         }
     }
 
-    /// Lets a bit rot in one of a running node's records, which end at `ends`. Returns false if it
-    /// finds no synced record in which recovery would notice that.
+    /// Makes a running node read a flipped bit in one of its records. `ends` has the file and the
+    /// end offset of each candidate record. Returns false if it finds no synced record in which
+    /// recovery would notice the flip.
+    ///
+    /// The file itself stays intact until [`ClusterDir::persist_rot`].
     pub(crate) fn rot_record(&mut self, name: &str, mut ends: Vec<(Arc<str>, u64)>) -> bool {
-        ends.retain(|(file, end)| self.synced(name, file) >= Some(*end));
+        ends.retain(|(file, end)| self.synced(name, file).is_some_and(|synced| synced >= *end));
 
         while !ends.is_empty() {
             let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
-            // No record is shorter than its frame.
+            // No record is shorter than `FRAME_BYTES`, so this offset is inside the record.
             let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
             let bit = self.crash_rng.below(8);
-            // Damage to the records of the last sync looks like a torn tail, and is outside the
-            // fault contract.
             if self.would_notice(name, &file, offset, bit) {
                 self.disk_of(name).set_rot(&file, offset, bit);
                 return true;
@@ -131,10 +135,10 @@ impl ClusterDir {
         false
     }
 
-    /// Writes the bit that has rotted under a node to its file.
+    /// Writes the flip of [`ClusterDir::rot_record`] to the file, when the node crashes.
     pub(crate) fn persist_rot(&self, file: &str, offset: u64, bit: u64) {
-        // The shared disk has no injected faults. If it fails, the node has lost less than the
-        // checkers allow.
+        // The shared disk has no injected faults. If the write fails anyway, the node merely loses
+        // less than the checkers allow.
         let _ = self.disk().open(file).and_then(|file| flip_bit(&*file, offset, bit));
     }
 

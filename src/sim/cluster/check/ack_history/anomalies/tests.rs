@@ -60,7 +60,7 @@ fn disjoint_writes_lose_lower_version() {
     write(&mut acks, &entry("left", 1, 10), 10, &[], &[1]);
     write(&mut acks, &entry("right", 3, 20), 20, &[], &[3]);
     assert_eq!(counts(&acks), (0, 1));
-    let loss = &acks.anomalies.conflicts.newest[0];
+    let loss = &acks.anomalies.conflicts.recent[0];
     assert_eq!(
         (loss.loser.value.as_deref(), loss.winner.value.as_deref()),
         (Some(&b"left"[..]), Some(&b"right"[..]))
@@ -87,7 +87,7 @@ fn concurrent_disjoint_writes_lose_lower_version() {
             complete(&mut acks, &newer, other, 13, &[3]);
         }
         assert_eq!(counts(&acks), (0, 1));
-        assert_eq!(acks.anomalies.conflicts.newest[0].winner.version, newer.version);
+        assert_eq!(acks.anomalies.conflicts.recent[0].winner.version, newer.version);
     }
 }
 
@@ -106,7 +106,7 @@ fn later_lower_version_is_lost_to_skew() {
     write(&mut acks, &entry("ahead", 2, 400_010), 10, &[], &[1, 2, 3]);
     write(&mut acks, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
     assert_eq!(counts(&acks), (1, 0));
-    let loss = &acks.anomalies.lost_to_skew.newest[0];
+    let loss = &acks.anomalies.lost_to_skew.recent[0];
     assert_eq!(
         (loss.loser.version.coordinator, loss.winner.version.coordinator),
         (NodeId(3), NodeId(2))
@@ -133,8 +133,8 @@ fn loss_list_keeps_newest_and_counts_all() {
         write(&mut acks, &entry(&number.to_string(), side, 10 + number), 10 + number, &[], &[side]);
     }
     let losses = &acks.anomalies.conflicts;
-    assert_eq!((losses.count, losses.newest.len()), (MAX_LISTED as u64 + 5, MAX_LISTED));
-    assert_eq!(losses.newest[0].loser.value.as_deref(), Some(&b"5"[..]));
+    assert_eq!((losses.count, losses.recent.len()), (MAX_LISTED as u64 + 5, MAX_LISTED));
+    assert_eq!(losses.recent[0].loser.value.as_deref(), Some(&b"5"[..]));
 }
 
 /// A later write with a lower version counts as lost only if some replica holds the indeterminate
@@ -154,7 +154,7 @@ fn stored_indeterminate_write_causes_skew_loss() {
         acks.on_stored(&key(), acknowledged, start, newer, Time(21));
 
         assert_eq!(counts(&acks), (lost, 0), "{newer:?}");
-        let loss = acks.anomalies.lost_to_skew.newest.front();
+        let loss = acks.anomalies.lost_to_skew.recent.front();
         assert_eq!(
             loss.map(|loss| (loss.before(), loss.ahead())),
             (lost > 0).then_some((Duration::from_micros(5), Duration::from_micros(480)))
