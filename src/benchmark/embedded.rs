@@ -1,8 +1,8 @@
 //! The workloads of the embedded store: reads, writes and recovery, with real threads and real
 //! files.
 //!
-//! Every value contains a number, its *round*, by which a read can tell which write it has found
-//! (see [`Dataset`]). Loading writes each key in round 0, and later writes count up from there.
+//! A value contains a number, its *round*, unless it is too short (see [`Dataset`]). The round
+//! tells a read which write it has found. Loading writes round 0, and later writes count up.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -221,7 +221,7 @@ fn read_all(
     Ok(failures)
 }
 
-/// Lets [`read_all`] accept every value that was ever written to the key.
+/// Lets [`read_all`] accept a valid value of any round.
 fn any_round(_key: u32, _round: u32) -> bool {
     true
 }

@@ -72,8 +72,8 @@ pub enum UsageError {
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
-    /// The command names a transaction that is still committing, because `goto` has stopped at a
-    /// time during its commit.
+    /// The command names a transaction that is still committing, because Ctrl-C or `goto` has
+    /// stopped its `commit` halfway.
     CommitInFlight { name: String },
     /// `back` was asked to undo more changes than the session has made.
     NothingToUndo { requested: usize, available: usize },

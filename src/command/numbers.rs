@@ -41,8 +41,8 @@ pub(crate) fn significant(number: f64) -> String {
         // From 99.95 on, a number rounds to at least 100 and needs no decimals.
         99.95..1e15 => grouped(number.round() as u64),
         0.000_099_95..99.95 => {
-            // The exponent is the power of ten of the first digit. The division gives a number that
-            // rounds up the next exponent: 9.996 is shown as 10.0, not as 10.00.
+            // The exponent is the power of ten of the first digit. The division raises it by one
+            // if the number rounds up to the next power: 9.996 is shown as 10.0, not as 10.00.
             let exponent = libm::log10(number / 0.9995).floor();
             let decimals = (2.0 - exponent) as usize;
             format!("{number:.decimals$}")

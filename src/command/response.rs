@@ -63,7 +63,7 @@ pub enum Response {
     /// `exists`
     #[serde(skip)]
     Exists(ReadReport),
-    /// The request that was in flight when `goto` stopped a command such as `mput`, once it ends
+    /// One of the requests that `goto` left in flight when it stopped a command such as `mput`
     #[serde(skip)]
     Part { operation: OperationKind, key: Key, response: Box<Response> },
     /// `mput`

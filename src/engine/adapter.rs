@@ -8,8 +8,8 @@
 //! adapter therefore sends keys only to an [`Endpoint`] that is [*named*](Endpoint::is_named), or
 //! whose server is verified as a cluster member.
 //!
-//! A *guest*, a session on a store that kvsim has not started, sees these errors too. So the hints
-//! must not suggest `heal` or `restart`, which a guest cannot use.
+//! A *guest*, a session on somebody else's etcd, Valkey or Redis, sees these errors too. So the
+//! hints must not suggest `heal` or `restart`, which a guest cannot use.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -36,7 +36,7 @@ use crate::engine::live::LiveClient;
 /// ```text
 /// start:       size, prepare (each node), form
 /// addnode:     before_join, prepare, [prepare and replicate (each replica)], after_join
-/// removenode:  [replicas_of], remove
+/// removenode:  [replicas_of], remove, [remove (each replica)]
 /// ```
 ///
 /// The steps in brackets matter only if the store [has shards](Engine::has_shards).

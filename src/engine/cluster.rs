@@ -417,7 +417,6 @@ impl EngineCluster {
         for (name, view) in &up {
             // Only on a local cluster does kvsim know for certain how many nodes there are.
             let knows_all = self.local.is_none() || view.members.len() == views.len();
-            // A replica that is in no replication group.
             let is_stray_replica =
                 view.role == Some(Role::Replica) && !view.groups.concat().contains(name);
             if !view.is_ready || view.groups != first.groups || !knows_all || is_stray_replica {

@@ -260,7 +260,7 @@ impl EtcdClient {
         let (reply, answer) = self.send(request, &call)?;
         let result: KeyResult = reply.body;
         let (value, version) = result.found().unzip();
-        // Only a put-if-absent and a delete learn whether the key existed.
+        // `existed` is meaningful only for a put-if-absent or a delete.
         let existed = if request.only_if_absent { !result.succeeded } else { result.deleted > 0 };
         let needed = if is_serializable { 1 } else { answer.needed };
         let answer = Answer { value, version, existed, needed, ..answer };

@@ -29,7 +29,7 @@ pub struct Batch {
     /// How many of the failures are history checks that could neither prove nor refute
     /// linearizability.
     undecided: u64,
-    /// The verdict of the latest `check --history`, cleared by any later command except `save`.
+    /// The verdict of the latest history check, cleared by any later command except `save`.
     pub last_verdict: Option<Verdict>,
 }
 

@@ -22,8 +22,8 @@ use crate::command::{UsageError, escape, paths, suggest, units};
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
-    /// The effect that the specification declares. `build` lowers it if these arguments do less:
-    /// for example, `config` without a value changes nothing.
+    /// The effect that the specification declares. `build` replaces it if the effect depends on the
+    /// arguments: for example, `config` without a value changes nothing.
     pub effect: Effect,
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,

@@ -39,7 +39,6 @@ pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {
     Ok(Command::Bulk(BulkCommand::Dump { path, format, options: args.request() }))
 }
 
-/// Returns the format that `--as` names, if that flag is given.
 fn named_format(args: &Args) -> Option<FileFormat> {
     args.flag("--as", |name| FileFormat::ALL.into_iter().find(|format| format.name() == name))
 }

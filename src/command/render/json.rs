@@ -118,6 +118,7 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 
 /// Returns the fields that follow `command` and `ok`. `base` names the durations: `virtual_us` in a
 /// simulation, and `took_us` on nodes that run in real time.
+#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),

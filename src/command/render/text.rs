@@ -282,7 +282,8 @@ fn deleted(out: &mut TextWriter, report: &WriteReport) {
     put_or_delete_details(out, "Deleted", report);
 }
 
-/// Returns a heading such as `[node1] PUT apple`, with the first node that has stored the write.
+/// Returns a heading such as `[node1] PUT apple`. It names the first node in preference order that
+/// is known to have stored the write.
 fn put_or_delete_heading(operation: &str, report: &WriteReport) -> String {
     let mut heading = String::with_capacity(LINE_BYTES);
     heading.extend([

@@ -9,7 +9,8 @@
 //!    unpublished join, and is moved aside.
 //! 3. [`StoreInner::finish_recovery`] finishes interrupted work, and restores lost data.
 //!
-//! An intact WAL may still be the wrong one. Three records from the previous run detect that:
+//! A WAL without corruption may still lack writes, or be the wrong one. Three records from the
+//! previous run detect that:
 //!
 //! - The *marks* say how far each WAL was fsynced. A WAL that ends before its mark was rolled back,
 //!   for example to a backup, so its server is restored from the other replicas.

@@ -5,7 +5,7 @@
 //!
 //! 1. [`StoreInner::changeable_topology`] cleans up after an earlier change that has failed.
 //! 2. [`StoreInner::change`] runs the [`RingChange`]. It aborts if it needs a *silent* server: one
-//!    that does not respond, which in a store means that its WAL has failed.
+//!    that refuses its requests, which in a store means that its WAL has failed.
 //! 3. [`StoreInner::retire`] drops a server that has left the ring, and removes its files.
 
 use std::collections::BTreeSet;

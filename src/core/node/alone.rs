@@ -5,8 +5,8 @@
 //! peer is left, so the node writes a topology of its own, with itself as the only member and
 //! voter.
 //!
-//! If the WAL lists other members beside this node, they stay, because the operator may be
-//! mistaken. `removenode --force` removes them.
+//! If the WAL lists this node with other members that are not leaving, they stay, because the
+//! operator may be mistaken. `removenode --force` removes them.
 
 use super::Replica;
 use crate::ring::Member;

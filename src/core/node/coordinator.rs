@@ -498,7 +498,8 @@ impl Coordinator {
         }
 
         match outcome {
-            // An outvoted get became this update, which stored the entry only to read it.
+            // The update answers like a get, with the entry that it stored. It ran for an outvoted
+            // get or for a transaction's intent, or its change found an intent and has to wait.
             Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
                 Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE }
             }

@@ -107,6 +107,7 @@ impl Local {
     /// Refreshes the WAL position that outgoing messages report. `adopted` is the newest topology
     /// that the node has adopted.
     pub(super) fn update_claim(&mut self, adopted: &Topology) {
+        // A replica has no mark while it is recovering, or its topology is unsynced.
         let Some(synced) = self.replica.mark() else { return };
         match &mut self.claim {
             Some(claim) => claim.synced = synced,

@@ -26,6 +26,9 @@
 //! Both restricted states count as [recovering](Replica::is_recovering). A rolled-back replica also
 //! has [`LOST_VOTE`] as its election state, which the store calls its *ballot*. That is unrelated
 //! to the ballot of a key, which belongs to the Paxos rounds of an update.
+//!
+//! For *floor*, *promise*, *update* and *lineage*, see the protocol's
+//! [terms](crate::protocol#terms).
 
 mod foreign_ranges;
 mod transfer;
@@ -149,41 +152,13 @@ impl Replica {
         Ok((replica, recovered))
     }
 
-    /// Adopts a topology and fsyncs it. Used at startup.
-    pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
-        self.adopt(topology).map_err(storage_error)?;
-        self.sync_wal()
-    }
-
-    /// Lets a node that has lost its vote take part in elections again. It logs a vote for itself
-    /// in `term`, so that it votes only in later terms.
-    ///
-    /// Safe only if none of the node's votes can be in flight, and none was in a later term.
-    pub(crate) fn replace_lost_vote(
-        &self,
-        recovered: &mut RecoveredState,
-        term: u64,
-    ) -> Result<(), StorageError> {
-        if recovered.ballot.as_deref() == Some(LOST_VOTE) {
-            let hard_state = HardState { term, vote: Some(self.id), accepted: None }.encode();
-            self.store.log_ballot(&hard_state).map_err(storage_error)?;
-            self.store.sync()?;
-            recovered.ballot = Some(hard_state);
-        }
-        Ok(())
-    }
-
-    pub(super) fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    pub(super) fn set_limits(&mut self, limits: Limits) {
-        self.limits = limits;
-        self.store.set_compaction_step(limits.compaction_records);
-    }
-
     pub fn id(&self) -> NodeId {
         self.id
+    }
+
+    /// Returns the store, for maintenance, statistics and checkers.
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     /// Returns the adopted topology.
@@ -196,36 +171,25 @@ impl Replica {
         self.topology.load().epoch()
     }
 
-    /// Returns `true` if the adopted topology is on disk.
-    pub fn has_synced_epoch(&self) -> bool {
-        self.unsynced_epoch.load(Ordering::Acquire) == 0
+    /// Returns `true` if the node is in its ring, and its join can no longer be aborted.
+    pub fn is_member(&self) -> bool {
+        let topology = self.topology();
+        let me = self.id();
+        // A joiner becomes a member only when the change ends, but from these stages on the change
+        // cannot abort.
+        let is_past_abort = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        topology.record().members.iter().any(|member| member.id == me)
+            || (is_past_abort && topology.name(me).is_some())
     }
 
-    /// Returns the store, for maintenance, statistics and checkers.
-    pub fn store(&self) -> &Store {
-        &self.store
-    }
-
-    /// Returns `true` if the replica may not answer reads yet: see [`Refusal::Recovering`].
-    pub fn is_recovering(&self) -> bool {
-        self.recovering.load(Ordering::Acquire)
-    }
-
-    /// Records durably that acknowledged data may be lost. The replica answers no reads until it is
-    /// rebuilt.
-    pub fn mark_recovering(&self) -> Result<(), StorageError> {
-        self.recovering.store(true, Ordering::Release);
-        self.store.set_recovering(true).map_err(storage_error)?;
-        self.store.sync()
-    }
-
-    /// Returns how far the WAL is synced, for a [`Witness`] to remember. Returns `None` while the
-    /// replica is recovering or its topology is unsynced.
-    pub fn mark(&self) -> Option<WalMark> {
-        if self.is_recovering() || !self.has_synced_epoch() {
-            return None;
+    /// Returns the health of the replica's data, which the leader must know.
+    pub fn condition(&self) -> DataHealth {
+        let lost_vote = self.store.is_ballot_lost();
+        DataHealth {
+            has_foreign_data: self.has_foreign_data(),
+            recovering: self.is_recovering(),
+            lost_vote,
         }
-        Some(WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
     }
 
     /// Fsyncs the WAL and returns its state, which the data directory records on close. Returns
@@ -239,55 +203,13 @@ impl Replica {
         Some(WalState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
     }
 
-    /// Detects a rollback at startup. If the WAL ends before the position that `witness` remembers,
-    /// records the loss on disk and in `recovered`.
-    pub(crate) fn check_mark(
-        &self,
-        witness: &Witness,
-        recovered: &mut RecoveredState,
-    ) -> Result<(), StorageError> {
-        let Some(mark) = self.mark() else { return Ok(()) };
-        let Some(witnessed_mark) = witness.mark(self.id) else { return Ok(()) };
-        if mark >= witnessed_mark {
-            return Ok(());
-        }
-
-        recovered.is_rolled_back = true;
-        // The lost records may have held a vote. If the node voted again, it could vote twice in
-        // one term.
-        recovered.ballot = Some(LOST_VOTE.to_vec());
-        self.mark_rolled_back()?;
-        self.store.sync()
+    pub(super) fn limits(&self) -> &Limits {
+        &self.limits
     }
 
-    /// Marks the WAL as having lost synced records. The replica refuses reads and puts until it is
-    /// restored. The caller must fsync.
-    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
-        self.recovering.store(true, Ordering::Release);
-        self.store.set_rolled_back().map_err(storage_error)?;
-        self.store.log_ballot(LOST_VOTE).map_err(storage_error)?;
-        Ok(())
-    }
-
-    /// Detects a power loss since the last run, and prepares to detect the next one.
-    ///
-    /// A run that acknowledges unsynced writes logs the id of the machine's current `boot`, and a
-    /// clean stop erases it. So if the WAL has the id of another boot, the machine went down during
-    /// such a run. Acknowledged writes may then be lost, and the replica needs a restore.
-    pub(crate) fn begin_boot(&self, boot: u128, acks_unsynced: bool) -> Result<(), StorageError> {
-        let logged = self.store.boot();
-        // This comes first: once the old boot id is replaced, nothing else shows that writes may be
-        // lost.
-        if logged.is_some_and(|logged| logged != boot) {
-            self.mark_recovering()?;
-        }
-
-        let current = if acks_unsynced { Some(boot) } else { None };
-        if current == logged {
-            return Ok(());
-        }
-        self.store.log_boot(current).map_err(storage_error)?;
-        self.store.sync()
+    pub(super) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+        self.store.set_compaction_step(limits.compaction_records);
     }
 
     /// Changes the sync policy. After an error the WAL has failed, and acknowledges no more writes.
@@ -303,46 +225,10 @@ impl Replica {
     pub(super) fn resize_cache(&mut self, limit: CacheLimit) -> usize {
         self.store.resize_cache(limit)
     }
+}
 
-    /// Returns `true` if the node is in its ring, and its join can no longer be aborted.
-    pub fn is_member(&self) -> bool {
-        let topology = self.topology();
-        let me = self.id();
-        // A joiner becomes a member only when the change ends, but from these stages on the change
-        // cannot abort.
-        let is_past_abort = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
-        topology.record().members.iter().any(|member| member.id == me)
-            || (is_past_abort && topology.name(me).is_some())
-    }
-
-    /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
-    /// has not handed over. These may be the only copies, so the replica keeps them until the
-    /// leader tells it to discard them.
-    pub fn has_foreign_data(&self) -> bool {
-        self.has_foreign_data.load(Ordering::Acquire)
-    }
-
-    /// Updates [`Replica::has_foreign_data`]. During a ring change it assumes the worst, because
-    /// old data may lie in a range that the node gains. O(keys).
-    fn look_for_foreign_data(&self) {
-        let topology = self.topology.load();
-        // `holds_any` also finds a range that has a floor but no entries. If the node gained that
-        // range again, the leftover floor would refuse the owners' entries.
-        let has_foreign_data = topology.stage().is_some()
-            || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
-        self.has_foreign_data.store(has_foreign_data, Ordering::Release);
-    }
-
-    /// Returns the health of the replica's data, which the leader must know.
-    pub fn condition(&self) -> DataHealth {
-        let lost_vote = self.store.is_ballot_lost();
-        DataHealth {
-            has_foreign_data: self.has_foreign_data(),
-            recovering: self.is_recovering(),
-            lost_vote,
-        }
-    }
-
+/// Serving requests.
+impl Replica {
     /// Applies `request` and buffers its WAL records, without committing them. May block on disk
     /// I/O. `now` is the wall-clock time, used for expiry.
     ///
@@ -381,24 +267,6 @@ impl Replica {
         let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
         let committed = self.store.try_commit(position)?;
         Some(committed.map_err(Refusal::from))
-    }
-
-    /// Fsyncs the WAL, and resets [`Replica::unsynced_epoch`] if the fsync has covered that epoch.
-    fn sync_wal(&self) -> Result<(), StorageError> {
-        // Read this first, because the fsync may miss an epoch record that is staged later.
-        let unsynced_epoch = self.unsynced_epoch.load(Ordering::Acquire);
-        self.store.sync()?;
-
-        if unsynced_epoch & EPOCH_STAGED != 0 {
-            // The exchange fails if another adoption has begun since, which needs its own fsync.
-            let _ = self.unsynced_epoch.compare_exchange(
-                unsynced_epoch,
-                0,
-                Ordering::AcqRel,
-                Ordering::Acquire,
-            );
-        }
-        Ok(())
     }
 
     /// Carries out a request on the store. The requests that move ranges are in [`transfer`].
@@ -457,25 +325,13 @@ impl Replica {
         entry: &Entry,
         origin: Origin,
     ) -> Result<Staged, Refusal> {
-        self.check_replica(epoch, key)?;
-
-        // A rolled-back replica takes no puts. Its lost records may include a newer topology, in
-        // which this write belongs on other replicas.
-        if self.is_recovering() && self.store.is_ballot_lost() {
-            return Err(Refusal::Recovering);
-        }
-        // If the WAL has failed, it could not record a rollback, so the check above may miss one.
-        // The store would still acknowledge an entry that it has already, which takes no write.
-        if self.is_recovering()
-            && let Some(failure) = self.store.failure()
-        {
-            return Err(failure.into());
-        }
+        self.check_writable(epoch, key)?;
 
         let tombstone = self.as_cleared(entry);
         let entry = tombstone.as_ref().unwrap_or(entry);
         let result = match origin {
             Origin::Client | Origin::Hint | Origin::Accept => self.store.put(epoch, key, entry)?,
+            // This put is refused at or below the promise, even if the store has the entry.
             Origin::Unconfirmed => {
                 self.store.check_promise(epoch, key, entry.version)?;
                 self.store.put(epoch, key, entry)?
@@ -489,20 +345,28 @@ impl Replica {
             PutResult::Superseded { staged, .. } => (staged, None),
         };
 
-        let mut ballot = self.store.key_ballot(key);
-        // An update counts the reply as a vote unless `ballot` is above its version. But a rival
-        // update may have won and left no ballot: a plain put has since replaced the rival's entry,
-        // and a floor has purged its ballot. So if the update is at or below the floor or the
-        // promise, report that limit as the ballot.
-        let is_update = entry.lineage.is_some();
-        if is_update
-            && newer.is_some()
-            && let Err(StoreRefusal::BelowFloor(promised)) =
-                self.store.check_promise(epoch, key, entry.version)
-        {
-            ballot = ballot.max(promised);
-        }
+        let is_superseded_update = entry.lineage.is_some() && newer.is_some();
+        let ballot = if is_superseded_update {
+            self.rival_ballot(epoch, key, entry.version)
+        } else {
+            self.store.key_ballot(key)
+        };
         Ok(Staged::after(position, Reply::Stored { token: key.token(), newer, ballot }))
+    }
+
+    /// Returns the ballot to report to an update at `version`, if the key has a newer entry. The
+    /// update counts the reply as a vote, unless this ballot is above `version`.
+    ///
+    /// The key's own ballot is not enough, because a rival update can win and leave no trace: a
+    /// plain put replaces the rival's entry, and a floor then purges the rival's ballot. So an
+    /// update at or below the floor or the promise never gets a vote.
+    fn rival_ballot(&self, epoch: Epoch, key: &Key, version: Version) -> Version {
+        let ballot = self.store.key_ballot(key);
+        match self.store.check_promise(epoch, key, version) {
+            // `limit` is at least the version of the newer entry.
+            Err(StoreRefusal::BelowFloor(limit)) => ballot.max(limit),
+            _ => ballot,
+        }
     }
 
     /// Returns a tombstone to store in place of `entry`, if its value was written before the last
@@ -515,6 +379,40 @@ impl Replica {
         entry.after_clear(self.topology.load().record().cleared_before)
     }
 
+    fn check_replica(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
+        let topology = self.topology.load();
+        check_epoch(epoch, topology.epoch())?;
+        if topology.is_replica(self.id, key.token()) { Ok(()) } else { Err(Refusal::NotReplica) }
+    }
+
+    fn check_readable(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
+        self.check_replica(epoch, key)?;
+        if self.is_recovering() { Err(Refusal::Recovering) } else { Ok(()) }
+    }
+
+    /// A recovering replica takes puts, unless it may have been rolled back. The lost records could
+    /// then include a newer topology, in which the write belongs on other replicas.
+    #[inline]
+    fn check_writable(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
+        self.check_replica(epoch, key)?;
+
+        // A rollback is recorded as a lost vote.
+        if self.is_recovering() && self.store.is_ballot_lost() {
+            return Err(Refusal::Recovering);
+        }
+        // A failed WAL cannot record a rollback, so assume one. The store alone would not refuse
+        // every put, because it needs no write to acknowledge an entry that it already has.
+        if self.is_recovering()
+            && let Some(failure) = self.store.failure()
+        {
+            return Err(failure.into());
+        }
+        Ok(())
+    }
+}
+
+/// Adopting topologies.
+impl Replica {
     /// Raises the epoch to that of `topology`, if it is newer. The caller must fsync.
     fn adopt(&self, topology: &Arc<Topology>) -> Result<(), StoreRefusal> {
         let _one_at_a_time = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -553,15 +451,145 @@ impl Replica {
         Ok(())
     }
 
-    fn check_replica(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
-        let topology = self.topology.load();
-        check_epoch(epoch, topology.epoch())?;
-        if topology.is_replica(self.id, key.token()) { Ok(()) } else { Err(Refusal::NotReplica) }
+    /// Adopts a topology and fsyncs it. Used at startup.
+    pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
+        self.adopt(topology).map_err(storage_error)?;
+        self.sync_wal()
     }
 
-    fn check_readable(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
-        self.check_replica(epoch, key)?;
-        if self.is_recovering() { Err(Refusal::Recovering) } else { Ok(()) }
+    /// Returns `true` if the adopted topology is on disk.
+    pub fn has_synced_epoch(&self) -> bool {
+        self.unsynced_epoch.load(Ordering::Acquire) == 0
+    }
+
+    /// Fsyncs the WAL, and resets [`Replica::unsynced_epoch`] if the fsync has covered that epoch.
+    fn sync_wal(&self) -> Result<(), StorageError> {
+        // Read this first, because the fsync may miss an epoch record that is staged later.
+        let unsynced_epoch = self.unsynced_epoch.load(Ordering::Acquire);
+        self.store.sync()?;
+
+        if unsynced_epoch & EPOCH_STAGED != 0 {
+            // The exchange fails if another adoption has begun since, which needs its own fsync.
+            let _ = self.unsynced_epoch.compare_exchange(
+                unsynced_epoch,
+                0,
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
+    /// has not handed over. These may be the only copies, so the replica keeps them until the
+    /// leader tells it to discard them.
+    pub fn has_foreign_data(&self) -> bool {
+        self.has_foreign_data.load(Ordering::Acquire)
+    }
+
+    /// Updates [`Replica::has_foreign_data`]. During a ring change it assumes the worst, because
+    /// old data may lie in a range that the node gains. O(keys).
+    fn look_for_foreign_data(&self) {
+        let topology = self.topology.load();
+        // `holds_any` also finds a range that has a floor but no entries. If the node gained that
+        // range again, the leftover floor would refuse the owners' entries.
+        let has_foreign_data = topology.stage().is_some()
+            || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
+        self.has_foreign_data.store(has_foreign_data, Ordering::Release);
+    }
+}
+
+/// Detecting and recording lost data.
+impl Replica {
+    /// Returns `true` if the replica may not answer reads yet: see [`Refusal::Recovering`].
+    pub fn is_recovering(&self) -> bool {
+        self.recovering.load(Ordering::Acquire)
+    }
+
+    /// Records durably that acknowledged data may be lost. The replica answers no reads until it is
+    /// rebuilt.
+    pub fn mark_recovering(&self) -> Result<(), StorageError> {
+        self.recovering.store(true, Ordering::Release);
+        self.store.set_recovering(true).map_err(storage_error)?;
+        self.store.sync()
+    }
+
+    /// Detects a power loss since the last run, and prepares to detect the next one.
+    ///
+    /// A run that acknowledges unsynced writes logs the id of the machine's current `boot`, and a
+    /// clean stop erases it. So if the WAL has the id of another boot, the machine went down during
+    /// such a run. Acknowledged writes may then be lost, and the replica needs a restore.
+    pub(crate) fn begin_boot(&self, boot: u128, acks_unsynced: bool) -> Result<(), StorageError> {
+        let logged = self.store.boot();
+        // This comes first: once the old boot id is replaced, nothing else shows that writes may be
+        // lost.
+        if logged.is_some_and(|logged| logged != boot) {
+            self.mark_recovering()?;
+        }
+
+        let current = if acks_unsynced { Some(boot) } else { None };
+        if current == logged {
+            return Ok(());
+        }
+        self.store.log_boot(current).map_err(storage_error)?;
+        self.store.sync()
+    }
+
+    /// Returns the WAL's *mark*: how far it is synced, for a [`Witness`] to remember. Returns
+    /// `None` while the replica is recovering or its topology is unsynced.
+    pub fn mark(&self) -> Option<WalMark> {
+        if self.is_recovering() || !self.has_synced_epoch() {
+            return None;
+        }
+        Some(WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+    }
+
+    /// Detects a rollback at startup. If the WAL ends before the position that `witness` remembers,
+    /// records the loss on disk and in `recovered`.
+    pub(crate) fn check_mark(
+        &self,
+        witness: &Witness,
+        recovered: &mut RecoveredState,
+    ) -> Result<(), StorageError> {
+        let Some(mark) = self.mark() else { return Ok(()) };
+        let Some(witnessed_mark) = witness.mark(self.id) else { return Ok(()) };
+        if mark >= witnessed_mark {
+            return Ok(());
+        }
+
+        recovered.is_rolled_back = true;
+        // The lost records may have held a vote. If the node voted again, it could vote twice in
+        // one term.
+        recovered.ballot = Some(LOST_VOTE.to_vec());
+        self.mark_rolled_back()?;
+        self.store.sync()
+    }
+
+    /// Marks the WAL as having lost synced records. The replica refuses reads and puts until it is
+    /// restored. The caller must fsync.
+    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
+        self.recovering.store(true, Ordering::Release);
+        self.store.set_rolled_back().map_err(storage_error)?;
+        self.store.log_ballot(LOST_VOTE).map_err(storage_error)?;
+        Ok(())
+    }
+
+    /// Lets a node that has lost its vote take part in elections again. It logs a vote for itself
+    /// in `term`, so that it votes only in later terms.
+    ///
+    /// Safe only if none of the node's votes can be in flight, and none was in a later term.
+    pub(crate) fn replace_lost_vote(
+        &self,
+        recovered: &mut RecoveredState,
+        term: u64,
+    ) -> Result<(), StorageError> {
+        if recovered.ballot.as_deref() == Some(LOST_VOTE) {
+            let hard_state = HardState { term, vote: Some(self.id), accepted: None }.encode();
+            self.store.log_ballot(&hard_state).map_err(storage_error)?;
+            self.store.sync()?;
+            recovered.ballot = Some(hard_state);
+        }
+        Ok(())
     }
 }
 

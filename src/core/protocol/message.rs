@@ -3,9 +3,11 @@
 //!
 //! A *coordinator* serves a client's request, and sends `Put`, `Get`, `Version` and `Prepare`. The
 //! last begins an *update*: an atomic read-modify-write that runs Paxos on one key, with a version
-//! as its *ballot*. The *leader* sends the other requests, for a repair or a
-//! [ring change](super::ring_change). It reads a *page* of entries at a time from one replica, the
-//! *donor*, and passes the page on to a replica that lacks them.
+//! as its *ballot*. Any sender may pass its topology to an outdated replica in a `Fence`.
+//!
+//! The *leader* sends the other requests, for a repair or a [ring change](super::ring_change). It
+//! reads a *page* of entries at a time from one replica, the *donor*, and passes the page on to a
+//! replica that lacks them.
 //!
 //! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not
 //! been applied, except that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have

@@ -18,8 +18,8 @@
 //! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has
 //!   acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
-//! - A put is not `Stored` if a replica has reported a version that a wrong clock issued, and that
-//!   reads would return instead of the put (KV-10): see `put.rs`.
+//! - A put is not `Stored` if a replica has reported a version from the future, which reads would
+//!   return instead of the put (KV-10): see `put.rs`.
 //! - A get finds the newest version that was acknowledged before it began, or a newer one, if read
 //!   and write quorums overlap (KV-3). If its level is a majority, that version is on a write
 //!   quorum before the answer (KV-5). This is **read repair**: see `get.rs`.
@@ -106,9 +106,12 @@ impl Operation {
         }
     }
 
-    /// Makes a put or a get that needs a majority stop counting replies whose ballot is above its
-    /// version. If the other replies are no quorum, it ends with [`Step::Outvoted`]. Required
-    /// whenever updates can run concurrently: see `update.rs`.
+    /// Lets a put or a get that needs a majority end with [`Step::Outvoted`]. A put does so if it
+    /// has no quorum without the replies whose ballot is above its version. A get does so if a
+    /// reply's ballot is above both the newest version found and the floor, or if its read repair
+    /// is outvoted.
+    ///
+    /// Required whenever updates can run concurrently: see `update.rs`.
     pub(crate) fn heed_ballots(&mut self) {
         match self {
             Operation::Put(put) => put.write.heeds_ballots = true,

@@ -97,7 +97,7 @@ impl ResendBudget {
         is_extra: bool,
     ) -> bool {
         let was_contacted = operation.contacted.contains(to);
-        // True if the operation turns to a new replica, and one that it has asked is silent.
+        // True if this request goes to a new replica, while a contacted one is silent.
         let replaces_silent =
             is_extra && !was_contacted && self.has_silent(now, operation.contacted);
         let replica = self.replicas.entry(to).or_insert(ReplicaLoad::UNKNOWN);
@@ -108,9 +108,11 @@ impl ResendBudget {
             && matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
         if is_extra && !is_first_client_write {
             let waited = now.since(operation.wait_start(to));
+            // Rule 1.
             if replica.is_too_early(now, waited) && !replaces_silent {
                 return false;
             }
+            // Rules 2 to 6.
             if !replica.is_free(now, waited, operation) && !replica.try_spend_token(now, waited) {
                 return false;
             }
@@ -167,7 +169,8 @@ impl ReplicaLoad {
             // The replica is silent, so only a probe is free.
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
-        let is_idle = waited / IDLE_FACTOR >= latency - self.min_latency;
+        let delay = latency - self.min_latency;
+        let is_idle = waited / IDLE_FACTOR >= delay;
 
         // Under overload a last chance is rare: an operation waits so long only if the replies take
         // longer than the time left.

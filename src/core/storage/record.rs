@@ -64,7 +64,7 @@ pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
     /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version.
-    /// `Version::MAX` drops all of them. A range of one token drops one key, and keeps that key's
+    /// `Version::MAX` drops all of them, except that a range of a single token keeps its key's
     /// Paxos ballot.
     Discard { ranges: Vec<TokenRange>, upto: Version },
     /// Raises the [floor](super::store) of `range`: missing keys count as deleted up to `version`.

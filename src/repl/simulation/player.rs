@@ -15,7 +15,7 @@ use std::hash::{Hash, Hasher};
 use std::iter;
 use std::path::Path;
 
-use kvsim_core::types::{ErrorCode, Level};
+use kvsim_core::types::{ErrorCode, Level, Time};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
 use xxhash_rust::xxh3::Xxh3;
@@ -41,6 +41,15 @@ pub struct Player {
     pub picture: Picture,
     /// The notes and the results of background work that the user has not been shown yet.
     pub reports: Vec<Report>,
+}
+
+/// The state before a command, from which to tell the command's [`Impact`].
+struct StateBefore {
+    time: Time,
+    event_hash: u64,
+    transaction_changes: u64,
+    /// True if the current transaction was spoiled already.
+    was_spoiled: bool,
 }
 
 impl Player {
@@ -116,10 +125,12 @@ impl Player {
         let may_stop = !is_step;
         self.begin(entry, may_stop);
 
-        // The impact is found by comparing the state before and after the command.
-        let hash_before = self.cluster.inspect().event_hash();
-        let changes_before = self.cluster.transactions().changes();
-        let was_spoiled = self.cluster.transactions().failed_step().is_some();
+        let before = StateBefore {
+            time: entry.outcome.began,
+            event_hash: self.cluster.inspect().event_hash(),
+            transaction_changes: self.cluster.transactions().changes(),
+            was_spoiled: self.cluster.transactions().failed_step().is_some(),
+        };
 
         let (mut result, effect) = match command {
             Command::Session(SessionCommand::CheckHistory) => {
@@ -150,21 +161,7 @@ impl Player {
             entry.outcome.spoiled = self.spoil(&step);
         }
         entry.outcome.result = digest(&result);
-
-        // Find the impact. A command that has changed a transaction is at least an `Attempt`.
-        let has_played = self.cluster.now() != entry.outcome.began
-            || self.cluster.inspect().event_hash() != hash_before;
-        entry.outcome.impact = impact(effect, &result, has_played);
-        if self.cluster.transactions().changes() != changes_before {
-            entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
-        }
-        // A `Change` would discard the commands that `redo` can restore. Aborting a spoiled
-        // transaction must not do that.
-        if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. }))
-        {
-            entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
-        }
-
+        entry.outcome.impact = self.impact_since(&before, command, effect, &result);
         if entry.stop.is_none() {
             entry.stop = self.replay_stop(command);
         }
@@ -173,6 +170,32 @@ impl Player {
         let response = if is_cut_off { None } else { Some(&result) };
         self.end(entry, response);
         result
+    }
+
+    /// Returns the impact of the `command` that has just run.
+    fn impact_since(
+        &self,
+        before: &StateBefore,
+        command: &Command,
+        effect: Effect,
+        result: &CommandResult,
+    ) -> Impact {
+        let has_advanced = self.cluster.now() != before.time
+            || self.cluster.inspect().event_hash() != before.event_hash;
+        let mut impact = impact_of_result(effect, result, has_advanced);
+
+        // A command that has changed a transaction is at least an `Attempt`.
+        if self.cluster.transactions().changes() != before.transaction_changes {
+            impact = impact.max(Impact::Attempt);
+        }
+
+        // A `Change` would discard the commands that `redo` can restore. Aborting a spoiled
+        // transaction must not do that.
+        let is_abort = matches!(command, Command::Transaction(TransactionCommand::Abort { .. }));
+        if is_abort && before.was_spoiled {
+            impact = impact.min(Impact::Attempt);
+        }
+        impact
     }
 
     /// Returns where a replay of the `command` that has just run must stop, or `None` to run it to
@@ -311,8 +334,9 @@ impl Player {
     }
 }
 
-/// Classifies a command's impact. `has_played` is true if time passed or an event ran.
-fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
+/// Classifies a command by its declared `effect` and its `result`. `has_advanced` is true if time
+/// passed or an event ran.
+fn impact_of_result(effect: Effect, result: &CommandResult, has_advanced: bool) -> Impact {
     // A spoiled transaction has refused this step. Count it as a `Read`, so that `back` lists it
     // among the undone commands and the user knows to repeat it.
     if let Err(error) = result
@@ -322,7 +346,7 @@ fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
     }
 
     let is_rejected = matches!(result, Err(CommandError::Usage(_) | CommandError::File { .. }));
-    if effect == Effect::Looks || (is_rejected && !has_played) {
+    if effect == Effect::Looks || (is_rejected && !has_advanced) {
         return Impact::None;
     }
     if effect == Effect::Reads {
@@ -332,7 +356,7 @@ fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
     // The command writes or lets time pass. It is a `Change` unless it has certainly failed.
     match result {
         // It was refused before anything ran.
-        Err(_) if !has_played => Impact::Read,
+        Err(_) if !has_advanced => Impact::Read,
         // It ran, but its error says that nothing was changed.
         Err(error @ (CommandError::Cluster { .. } | CommandError::Session(_)))
             if error.diagnostic().says_unchanged =>
@@ -340,7 +364,7 @@ fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
             Impact::Attempt
         }
         // Its response reports a failure, and nothing ran.
-        Ok(response) if !response.ok() && !has_played => Impact::Attempt,
+        Ok(response) if !response.ok() && !has_advanced => Impact::Attempt,
         _ => Impact::Change,
     }
 }

@@ -10,9 +10,12 @@
 //! after `back`:  put a | get a                   undone: put b | get b
 //! ```
 //!
-//! The *checkpoint* is the number of entries at the start of the past that cannot be undone. The
-//! *detour* holds the entries that have run since an undo, and that `redo` drops. `config vnodes`
-//! applies to the whole past: the last such entry decides the ring on which a replay starts.
+//! If the user now types `get a`, that entry joins the past as a *detour*: `redo` drops it, and
+//! continues from the *cursor*, where the undone entries begin.
+//!
+//! The *checkpoint* is the number of entries at the start of the past that cannot be undone.
+//! `config vnodes` applies to the whole past: the last such entry decides the ring on which a
+//! replay starts.
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
@@ -79,6 +82,7 @@ impl Simulation {
         let changes = changes(undone, 0);
         // If `goto` has undone only reads, they count as one change, so that they can be redone.
         let available = if undone.is_empty() { 0 } else { changes.len().max(1) };
+        // Ask for at least one change, so that a plain `redo` fails if nothing is undone.
         let count = count.unwrap_or(available).max(1);
         if count > available {
             return Err(UsageError::NothingToRedo { requested: count, available }.into());
@@ -172,16 +176,9 @@ impl Simulation {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;
 
-        // Count the commands after that point. A long recording has dropped its first commands, so
-        // it lines up with the journal only at the end.
-        let events = self.recording().events;
-        let recorded_commands = events
-            .iter()
-            .filter(|timed| matches!(timed.event, RecordedEvent::Command { .. }))
-            .count();
-        let later_commands = recorded_commands.saturating_sub(commands);
-
-        // Find the entry of the first of those commands. Entries that are only text do not count.
+        // Find the first entry after that point. A long recording has dropped its first commands,
+        // so count from the end. Entries that are only text are not commands.
+        let later_commands = self.count_recorded_commands().saturating_sub(commands);
         let statements: Vec<usize> =
             (0..past.len()).filter(|index| past[*index].typed.is_some()).collect();
         let first_later = statements.len().saturating_sub(later_commands);
@@ -209,6 +206,11 @@ impl Simulation {
             counted(dropped as u64, "later command")
         };
         Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
+    }
+
+    fn count_recorded_commands(&self) -> usize {
+        let events = self.recording().events;
+        events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. })).count()
     }
 
     /// Makes the present the earliest state that `back` and `goto` can reach.
@@ -352,10 +354,11 @@ impl Simulation {
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
 
-        let past: Vec<_> = past[..kept_count].iter().cloned().chain(detour).collect();
-        // Kept entries that belong to an earlier detour stay in the detour, after the cursor.
-        let cursor = kept_count.min(self.journal.done().len());
-        self.rebuild(self.config_for(&past), cursor, past, progress)
+        let new_past: Vec<_> = past[..kept_count].iter().cloned().chain(detour).collect();
+        // An undo never moves the cursor forward: kept entries of an earlier detour stay a detour.
+        let old_cursor = self.journal.done().len();
+        let cursor = kept_count.min(old_cursor);
+        self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
     }
 
     /// Replays the past on another ring. Returns a note on each command whose result differs.

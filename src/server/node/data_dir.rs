@@ -108,7 +108,7 @@ impl NodeDir {
     /// was rolled back to before the node joined, the saved address book may still have the ID.
     ///
     /// # Errors
-    /// Otherwise the node has left the ring, or has no topology that could tell.
+    /// The node has left the ring, or neither its WAL nor the address book tells its ID.
     fn id_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
         let name = self.name.to_string();
         let directory = self.settings.location();

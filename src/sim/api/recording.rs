@@ -64,7 +64,7 @@ pub struct RecordingHeader {
     #[cfg_attr(test, ts(as = "u64"))]
     pub virtual_us: Time,
     /// The number of notable operations whose messages did not fit into the recording. Notable are
-    /// stale reads, lost writes, failures, and the requests of `explain`.
+    /// stale reads, conflicts, lost writes, failures, and the requests of `explain`.
     pub only_counted: u64,
 }
 

@@ -65,7 +65,7 @@ impl FromStr for ZoneLayout {
 
     fn from_str(text: &str) -> Result<ZoneLayout, &'static str> {
         let expected = "expected a number of zones from 1 to 26, or their sizes, such as 1,4,4";
-        let numbers: Result<Vec<u16>, _> = text.split(',').map(str::parse).collect();
+        let numbers: Result<Vec<u16>, _> = text.split(',').map(str::parse::<u16>).collect();
         let numbers = numbers.map_err(|_| expected)?;
         if numbers.contains(&0) {
             return Err(expected);

@@ -50,7 +50,7 @@ pub(super) struct ChangeLog {
     retry: Option<ChangeWaiter>,
     /// True while nodes that are out of the ring must keep running: see
     /// [`ChangeLog::stop_former_members`].
-    has_former_members: bool,
+    awaits_durable_topology: bool,
     /// The last result that no job has taken, as after an interrupt, with its command.
     unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
     /// The last outcome of each of the leader's own tasks, until it is reported.
@@ -144,7 +144,7 @@ impl ChangeLog {
     /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
     /// stopped.
     pub(super) fn is_idle(&self) -> bool {
-        self.current().is_none() && self.retry.is_none() && !self.has_former_members
+        self.current().is_none() && self.retry.is_none() && !self.awaits_durable_topology
     }
 
     /// Follows a task that the leader has started by itself.
@@ -244,55 +244,47 @@ impl ChangeLog {
         change.moved_before.add_earlier(moved.unwrap_or_default());
         let former_leader = mem::replace(&mut change.leader, leader);
 
-        // A repair leaves no stage in the topology from which to resume, so it begins again.
-        if let ChangeOrigin::Operator(Change::Repair) = change.origin {
-            self.retry = change.waiter;
-            return None;
+        match (&change.origin, resumed) {
+            // A repair leaves no stage in the topology from which to resume, so it begins again.
+            (ChangeOrigin::Operator(Change::Repair), _) => self.retry = change.waiter,
+            // A clear is not retried. The old leader may have deleted the data already, and a
+            // refused retry would then wrongly report that nothing was changed.
+            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
+                let label = world.hosts.name(former_leader);
+                self.deliver(change, Err(Error::ClearUnconfirmed { label }));
+            }
+            // A join or a removal continues under a new id, and keeps its tracker and its job.
+            (_, Some(id)) => self.running = Some(ObservedChange { id, ..change }),
+            // There is nothing to resume, and the ring's members show that the change is complete.
+            (_, None) if change.has_taken_effect(world) => return Some(change),
+            // The change is lost. The former leader need not be unreachable: it may have been
+            // deposed before it began the change.
+            (_, None) => {
+                let origin = &change.origin;
+                observers.observe(world, Observation::ChangeLost { leader, origin });
+                let leader = world.hosts.name(former_leader);
+                self.deliver(change, Err(Error::ChangeLost { leader }));
+            }
         }
-        // A clear is not retried. The old leader may have deleted the data already, and a refused
-        // retry would then wrongly report that nothing was changed.
-        if let ChangeOrigin::Operator(Change::Clear(_)) = change.origin {
-            self.deliver(
-                change,
-                Err(Error::ClearUnconfirmed { label: world.hosts.name(former_leader) }),
-            );
-            return None;
-        }
-
-        // The change continues under a new id, and keeps its tracker and its job.
-        if let Some(id) = resumed {
-            self.running = Some(ObservedChange { id, ..change });
-            return None;
-        }
-
-        // The leader has found nothing to resume, so the members of the ring tell how the change
-        // has ended.
-        if change.has_taken_effect(world) {
-            return Some(change);
-        }
-        // The change is lost. That does not mean that the former leader is unreachable: it may have
-        // been deposed before it began the change.
-        observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
-        self.deliver(change, Err(Error::ChangeLost { leader: world.hosts.name(former_leader) }));
         None
     }
 
     /// Stops the nodes that are out of the ring, and returns notes for the operator.
     ///
-    /// Stops none and returns `None` until a member has fsynced the new topology. A leader that has
-    /// finished its predecessor's change may hold that topology only in memory. A power loss would
-    /// take it back to the old one, where it needs the former members' votes.
-    /// [`ChangeLog::on_commit`] tries again.
+    /// A leader that has finished its predecessor's change may hold the new topology only in
+    /// memory. A power loss would take it back to the old topology, where it needs the former
+    /// members' votes. So until a member has fsynced the new topology, this stops no node and
+    /// returns `None`. [`ChangeLog::on_commit`] then tries again.
     fn stop_former_members(
         &mut self,
         world: &mut World,
         observers: &mut Observers,
     ) -> Option<Vec<String>> {
         let topology = &world.topology;
-        self.has_former_members = world.hosts.ids().any(|id| topology.has_removed(*id))
+        self.awaits_durable_topology = world.hosts.ids().any(|id| topology.has_removed(*id))
             && !topology.nodes().is_empty()
             && !world.is_topology_durable();
-        if self.has_former_members {
+        if self.awaits_durable_topology {
             return None;
         }
         Some(world.remove_former_members(observers))
@@ -323,8 +315,8 @@ impl ChangeLog {
         self.running.take_if(|running| running.id == id)
     }
 
-    /// Ends a change. A complete removal is returned instead: its nodes must leave before
-    /// [`ChangeLog::retire`].
+    /// Ends a change, and delivers its result. A complete removal is returned instead: the caller
+    /// must tell its nodes to leave, and then pass it to [`ChangeLog::retire`].
     pub(super) fn end(
         &mut self,
         world: &mut World,
@@ -414,7 +406,7 @@ impl ChangeLog {
     /// Handles the end of a WAL commit at some node. If it has made the topology durable, the nodes
     /// that are out of the ring can stop. Returns true if that ends a removal.
     pub(super) fn on_commit(&mut self, world: &mut World, observers: &mut Observers) -> bool {
-        if !self.has_former_members {
+        if !self.awaits_durable_topology {
             return false;
         }
         self.clean_up(world, observers);

@@ -7,7 +7,8 @@
 //! - [`losses`], which records there the data that nodes lose to faults and ring changes.
 //! - [`guarantees`], which checks each reply to a client.
 //!
-//! [`state`] checks the present state, and runs only on [`Cluster::check`](super::Cluster::check).
+//! [`state`] checks the present state, and runs only on demand, as in
+//! [`Cluster::check`](super::Cluster::check).
 //!
 //! [`rules`] states the invariants independently of any cluster. [`truth`] says what the nodes must
 //! know by now, and [`disks`] what they would find after a power loss.

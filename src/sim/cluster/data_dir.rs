@@ -215,7 +215,8 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     create_founders(cluster, &members)?;
     hurry_election(cluster);
 
-    // Write the power loss counts although all are zero, or the file would look deleted.
+    // Write the file that counts each node's power losses. All counts are zero, but the next
+    // session would take a missing file for a deleted one.
     cluster.world.dir.save_power_losses()?;
     // The directory counts as created only now that all logs hold the first topology.
     cluster.world.dir.directory.finish_creation()?;

@@ -19,8 +19,7 @@ use crate::api::workload::WorkloadRequest;
 use crate::api::{AdminCommand, Error, KeyAction, RequestOptions};
 
 impl Cluster {
-    /// Runs one event. The world passes an event to its node, and returns true if the node has run
-    /// and so may have outputs.
+    /// Runs one event, and carries out the outputs of the node that has handled it.
     pub(super) fn play(&mut self, event: SimEvent) {
         self.observers.observe(&self.world, Observation::Playing(&event));
         match event {

@@ -25,7 +25,6 @@ pub enum ReplayPoint {
 pub(super) struct InterruptState {
     /// Where to stop a replayed command. With `None`, only Ctrl-C stops the command.
     pub planned: Option<ReplayPoint>,
-    /// The number of polls so far.
     polls: Cell<u64>,
     /// The first poll that returned true.
     stopped_at: Cell<Option<u64>>,

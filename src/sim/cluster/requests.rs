@@ -1,8 +1,8 @@
 //! The client side of an operation: chooses a coordinator, registers the request and delivers the
 //! reply.
 //!
-//! `admit` begins an operation. It ends in `on_outcome`, `on_conclusion` or `on_client_timeout`,
-//! which all call `finish`. The reply then goes to the simulated client that sent the request, or
+//! `admit` begins an operation. `finish` ends it, usually from `on_outcome`, `on_conclusion` or
+//! `on_client_timeout`. The reply then goes to the simulated client that sent the request, or
 //! waits until the *caller*, the code that uses the cluster, takes it with [`Clients::poll`].
 
 mod report;

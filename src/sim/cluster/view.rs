@@ -256,8 +256,8 @@ impl<'a> WorldView<'a> {
             .any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
-    /// Returns the time since which the network has been reliable and no slow disk has delayed a
-    /// commit; `None` during a network fault.
+    /// Returns the time since which no fault has changed and no slow disk has delayed a commit;
+    /// `None` while the network is unreliable or corrupts gossip.
     pub fn network_sound_since(&self) -> Option<Time> {
         self.world.network_sound_since()
     }

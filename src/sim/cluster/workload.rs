@@ -2,7 +2,10 @@
 //!
 //! [`Workload`] generates the requests and retries, and this module schedules them in virtual time.
 //! A *run* is one `clients` command. A request takes one or more *attempts*, and a *turn* is the
-//! scheduled event that sends one:
+//! scheduled event that sends one. In a *closed loop* (`Load::Clients`) each client waits for its
+//! response, and in an *open loop* (`Load::Rate`) requests arrive regardless of responses.
+//!
+//! A run goes through these calls:
 //!
 //! 1. `start` schedules the first turns.
 //! 2. At a turn, `next_attempt` prepares the attempt. The cluster starts it, and calls
@@ -17,7 +20,7 @@
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to
 //! the [ack history](super::check::ack_history). That can happen at level ONE. With quorum reads
-//! and writes, it takes a lost write.
+//! and writes, it happens only if a clock is wrong or replicas have lost data.
 //!
 //! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its
 //! coordinator replies. The total rate is capped at 100,000 requests per virtual second, so that a

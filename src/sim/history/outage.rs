@@ -100,43 +100,42 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
 /// An outage lies between two successes. It excludes unobserved time: before the first request, and
 /// after the last failure if no client was waiting then.
 fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
-    // Cut the operations after each success. A *streak* is then any number of failures and the
-    // success that follows them, except that the final streak may end with a failure.
-    //
-    // Visit the streaks backwards, because a request of a later streak may have begun early, and so
-    // have been waiting during this streak's outage.
-    let mut streaks =
-        by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
+    let earliest_starts = earliest_starts(by_end);
     let mut longest: Option<Outage> = None;
-    // The earliest start of a request in the streaks visited so far.
-    let mut earliest_start: Option<Moment> = None;
+    let mut previous_success: Option<Moment> = None;
+    // The index in `by_end` at which the streak begins.
+    let mut offset = 0;
 
-    while let Some(streak) = streaks.next() {
+    // A *streak* is any number of failures and the success that follows them. Only the final streak
+    // may end with a failure. Each streak has at most one outage.
+    for streak in by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok) {
         let (last, failures) = streak.split_last().expect("`split_inclusive` yields no empty part");
+        let first_request = earliest_starts[offset];
+        let waiting_since = earliest_starts[offset + failures.len()];
 
-        // The earliest start of the requests that end after `failures`: `last`, and those of all
-        // later streaks. From this moment until the end of `last`, some client is waiting.
-        let waiting_since = match earliest_start {
-            Some(start) => start.min(last.start),
-            None => last.start,
-        };
-        let first_request = failures.iter().map(|op| op.start).fold(waiting_since, Moment::min);
-        earliest_start = Some(first_request);
-
-        let Some(until) = outage_end(failures, last, waiting_since) else { continue };
-        // The outage begins with the first request, but not before the previous success.
-        let from = match streaks.peek().and_then(|earlier| earlier.last()) {
-            Some(success) => first_request.max(success.end),
-            None => first_request,
-        };
-
-        // The earlier outage wins a tie.
-        let length = until.since(from);
-        if longest.as_ref().is_none_or(|longest| length >= longest.length) {
-            longest = Some(Outage { from: from.time, length, key: None });
+        if let Some(until) = outage_end(failures, last, waiting_since) {
+            // The outage begins with the first request, but not before the previous success.
+            let from = previous_success.map_or(first_request, |end| end.max(first_request));
+            let length = until.since(from);
+            if longest.as_ref().is_none_or(|longest| length > longest.length) {
+                longest = Some(Outage { from: from.time, length, key: None });
+            }
         }
+
+        previous_success = Some(last.end);
+        offset += streak.len();
     }
     longest
+}
+
+/// Returns, for each operation, the earliest start among it and the operations that end after it.
+/// From that moment until the operation ends, some client is waiting.
+fn earliest_starts(by_end: &[&RecordedOp]) -> Vec<Moment> {
+    let mut starts: Vec<Moment> = by_end.iter().map(|operation| operation.start).collect();
+    for index in (1..starts.len()).rev() {
+        starts[index - 1] = starts[index - 1].min(starts[index]);
+    }
+    starts
 }
 
 /// Returns the end of the outage in a streak of `failures` and one `last` operation, or `None` if

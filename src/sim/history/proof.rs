@@ -97,35 +97,40 @@ fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
 fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     let chosen_indices: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
     let mut proof = chosen.to_vec();
+    let add_source = |write: &Access| {
+        if !chosen_indices.contains(&write.index) {
+            proof.push(as_source(write));
+        }
+    };
 
     let last_end =
         chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
     // If an indeterminate increment began before the last chosen access ended, it may have read any
     // number. Then every write that began by that end is a source.
     if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
-        for access in key.all {
-            let is_write = access.writes.is_some() || access.adds.is_some();
-            if is_write && access.start <= last_end && !chosen_indices.contains(&access.index) {
-                proof.push(as_source(access));
-            }
-        }
-        return proof;
+        let writes =
+            key.all.iter().filter(|access| access.writes.is_some() || access.adds.is_some());
+        writes.filter(|write| write.start <= last_end).for_each(add_source);
+    } else {
+        each_readable_write(chosen, key, add_source);
     }
+    proof
+}
 
-    // Otherwise a write is a source if it overlaps the window of a chosen read of its value.
+/// Calls `visit` with each write that overlaps the [`Window`] of a `chosen` read of its value.
+fn each_readable_write(chosen: &[Access], key: &KeyAccesses, mut visit: impl FnMut(&Access)) {
     for (value, mut windows) in read_windows(chosen) {
+        // Sort by start. `latest_ends[n]` is then the latest end among `windows[..=n]`.
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|window| window.end));
         for write in key.writes.with_value(value) {
             // Of the windows that open before the write ends, one must close after it starts.
             let open_count = windows.partition_point(|window| window.start <= write.end);
-            let is_source = latest_ends[..open_count].last().is_some_and(|end| write.start <= *end);
-            if is_source && !chosen_indices.contains(&write.index) {
-                proof.push(as_source(write));
+            if latest_ends[..open_count].last().is_some_and(|end| write.start <= *end) {
+                visit(write);
             }
         }
     }
-    proof
 }
 
 /// The ticks that a write must overlap for a read to see it.

@@ -128,7 +128,7 @@ fn count(operation: &RecordedOp, verdict: &mut Verdict) {
 
 /// Decides whether the `operations` of one key are linearizable, and adds the result to `verdict`.
 fn judge_key(key: &Value, operations: &[&RecordedOp], verdict: &mut Verdict) {
-    // An access is an operation in the form that the checks use. Failed operations have none.
+    // An access is an operation in the form that the checks use.
     let accesses = register::accesses(operations);
     let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;

@@ -405,7 +405,7 @@ fn join_aborts_without_replica_quorum() {
     // Four of the five voters go on; some ranges have lost two of their three replicas.
     let error = cluster.add_node("node7", 1.0).unwrap_err();
     assert!(
-        matches!(&error, Error::ChangeAborted { label: name } if name == "node5" || name == "node6"),
+        matches!(&error, Error::ChangeAborted { label } if label == "node5" || label == "node6"),
         "{error}"
     );
     assert_eq!(cluster.inspect().nodes().len(), 6);

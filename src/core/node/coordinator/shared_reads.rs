@@ -33,9 +33,9 @@
 //! A waiting put succeeds if enough replicas have acknowledged it, and the get finds either that
 //! put or a newer plain put. The newer put did not depend on the old value, so the waiting put
 //! counts as overwritten. The waiting put cannot resurface, because a majority has voted for the
-//! newer version. In all other cases the put is retried as an update. It is also retried if the
-//! newer version is [from the future](crate::protocol::hlc), because a fast clock may have issued
-//! that version long before the put.
+//! newer version. A version [from the future](crate::protocol::hlc) does not count, because a fast
+//! clock may have issued it long before the put. A put that does not succeed here is retried as an
+//! update.
 //!
 //! # Progress
 //! The shared reads of several nodes may all become updates, and outvote each other. These rules

@@ -6,8 +6,8 @@
 //! state in a hidden *record*. There are three kinds of procedure (see [`ProcedureId`]):
 //!
 //! - `Client` commits a client's transaction, or holds back a request that has found an intent.
-//! - `Unblock` resolves such an intent. All procedures that the intent blocks share one `Unblock`,
-//!   and each waits for it until its own deadline.
+//! - `Unblock` resolves such an intent. Procedures that need an `Unblock` with the same id share
+//!   it, and each waits for it until its own deadline.
 //! - `Background` finishes a commit's remaining work, or *sweeps*: it resolves transactions whose
 //!   intents or records have sat unchanged in the local store. Only one runs at a time.
 //!
@@ -426,8 +426,8 @@ impl Procedures {
 
         // The first procedure that the intent blocks starts the cleanup, and the others share it.
         if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
-            // The cleanup outlives this procedure. Its steps get the time that this procedure has
-            // left, but at least the usual timeout.
+            // The cleanup may outlive this procedure. Each of its steps gets the time that this
+            // procedure has left, but at least as long as a step of background cleanup.
             let step_timeout = running.deadline.since(now.monotonic).max(SWEEP_EVERY);
             let unblock = RunningProcedure::new(Procedure::unblock(blocker), running.operation);
             self.running.insert(shared.clone(), RunningProcedure { step_timeout, ..unblock });

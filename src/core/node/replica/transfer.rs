@@ -150,11 +150,12 @@ impl Replica {
         check_epoch(epoch, self.topology_epoch())?;
         let is_ring_changing = self.topology.load().stage().is_some();
         if is_ring_changing {
-            // Besides promising, this drops the replica's entries that the donor's floors cover.
+            // Besides promising, this drops the puts accepted here that the donor's floors cover.
             self.store.inherit(epoch, floors)?;
         } else {
-            // This node is being restored. It keeps its entries, because the donor may die before
-            // it has sent them again. The restore drops the deleted entries in a separate step.
+            // Only a restore sends floors outside a ring change. The replica keeps its entries,
+            // because the donor may die before it has sent them again. The restore drops the
+            // deleted entries in a separate step.
             for floor in floors {
                 self.store.promise(epoch, &[floor.range], floor.promised)?;
             }
@@ -170,7 +171,7 @@ impl Replica {
         let mut last_position = None;
         for (key, entry) in page {
             self.check_replica(epoch, key)?;
-            // A value from before the last `clear --data` is stored as a tombstone.
+            // An update may have rewritten a value that `clear --data` deleted. Store a tombstone.
             let tombstone = self.as_cleared(entry);
             let entry = tombstone.as_ref().unwrap_or(entry);
             let (position, is_fresh) = match self.store.absorb(epoch, key, entry) {

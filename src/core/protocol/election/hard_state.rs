@@ -31,8 +31,8 @@ pub struct AcceptedTopology {
     /// The term in which it was proposed.
     pub term: u64,
     pub topology: Arc<Topology>,
-    /// The voters of the previous topology if this one changes the voters, and else empty. A commit
-    /// needs a majority of both sets.
+    /// The voters of the previous topology if a leader's proposal changes the voters. A commit then
+    /// needs a majority of both sets. Otherwise it is empty, as for an appointment.
     pub former: Vec<NodeId>,
 }
 

@@ -178,7 +178,8 @@ impl Election {
         proposal: AcceptedTopology,
         out: &mut ElectionOutbox,
     ) {
-        // A committed topology is never abandoned, not even for a proposal from a newer term.
+        // A committed topology is never abandoned. Only an operator's appointment of new voters can
+        // put this node's commit ahead of the leader's proposal.
         let is_before_commit = proposal.topology.epoch() < self.committed.epoch();
         let is_new = proposal.position() > self.newest();
         if is_new && !is_before_commit {

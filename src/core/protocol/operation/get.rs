@@ -37,13 +37,12 @@
 //! and anti-entropy make replicas converge.
 //!
 //! # Hedging must not add load
-//! If a replica is slow, the get *hedges*: it asks an additional replica. That often starts a
-//! write-back. The hedge reads later than the first requests, so it may find a put that is still
-//! queued at the other replicas. Or, during a ring change, it reads a replica that is losing the
-//! key, and so does not count in the new ring.
+//! If a replica is slow, the get *hedges*: it asks an additional replica. A hedge often causes a
+//! write-back, for two reasons. It reads later, so it may find a put that is still queued at the
+//! other replicas. And during a ring change, it may read a replica that is not in the new ring.
 //!
-//! Such write-backs go to replicas that are already busy, whose longer queues would cause still
-//! more hedges. Three rules prevent that:
+//! These write-backs would slow down replicas that are already busy, and so cause still more
+//! hedges. Three rules prevent that:
 //!
 //! - Until the slow replica replies, the write-back is [speculative](Operation::is_speculative):
 //!   the driver may *withhold* its requests to stay within the retry budget (`resends.rs`).
@@ -92,7 +91,7 @@ pub struct Get {
     retry_at: Time,
     /// How long the get waits for a replica before it hedges.
     hedge_delay: Duration,
-    /// The time of the first hedge.
+    /// When the get first hedges, unless the read has ended by then.
     hedge_at: Time,
     /// When to retry the requests that the driver has [withheld](Operation::withhold).
     withheld_until: Time,
@@ -173,7 +172,8 @@ impl Operation {
         }
     }
 
-    /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
+    /// Continues the get under newer plans. If it is already writing back, the winner stays.
+    /// [`Operation::replan_put`] explains `may_keep_answers` and the result.
     pub(crate) fn replan_get(
         &mut self,
         plan: ReadPlan,
@@ -221,18 +221,13 @@ impl Get {
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == GetState::Open {
-            let verdict = self.advance();
-            if verdict == VoteResult::Won {
-                return self.answer();
-            }
-            if verdict == VoteResult::Lost {
-                // If a replica has sent a newer topology, the get may still succeed under it.
-                let may_replan = self.replan.topology.is_some();
-                if self.is_repair_outvoted() {
-                    self.state = GetState::Outvoted;
-                } else if !may_replan {
-                    return self.give_up(Outcome::Failed);
-                }
+            match self.advance() {
+                VoteResult::Won => return self.answer(),
+                VoteResult::Lost if self.is_repair_outvoted() => self.state = GetState::Outvoted,
+                // A replica has sent a newer topology, under which the get may still succeed.
+                VoteResult::Lost if self.replan.topology.is_some() => {}
+                VoteResult::Lost => return self.give_up(Outcome::Failed),
+                VoteResult::Pending => {}
             }
 
             // The deadline comes after the verdict, so that a get with a quorum still succeeds.
@@ -263,7 +258,8 @@ impl Get {
     #[inline]
     fn next_send(&mut self) -> Step<'_> {
         let Some(repair) = &mut self.repair else { return self.read.poll() };
-        match repair.progress.next_send(true) {
+        let may_ask_new_replicas = true;
+        match repair.progress.next_send(may_ask_new_replicas) {
             Some(replica) => replica.step(&repair.request),
             None => Step::Wait,
         }
@@ -485,9 +481,8 @@ impl Get {
         self.written_back = NodeList::NONE;
     }
 
-    /// Handles a refusal that arrives after the read phase. Refusals do not name their request, so
-    /// this assumes that the write-back was refused, except for `Recovering`, which it attributes
-    /// to the read.
+    /// Handles a refusal that arrives after the read phase. A refusal does not name its request.
+    /// `Recovering` is taken to refuse the read, and any other refusal the write-back.
     fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
         if let Some(repair) = &mut self.repair {
             let is_current_owner = self.repair_plan.current.replicas.contains(from);
@@ -551,12 +546,14 @@ impl Get {
             Some(repair) => repair.progress.release(),
             None => self.read.progress.release(),
         }
-        if now < self.retry_at {
-            return;
+        if now >= self.retry_at {
+            self.retry(now);
         }
+    }
 
-        // The retry timer resends the read or the write-back. From `hedge_at` on, a read also asks
-        // additional replicas.
+    /// Resends the read or the write-back, and sets the retry timer again. From `hedge_at` on, a
+    /// read also hedges (*widens*).
+    fn retry(&mut self, now: Time) {
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),

@@ -207,7 +207,8 @@ impl<T: Copy + Default> ProgressTracker<T> {
     }
 
     /// Records that the driver did not send the last request to `node`. Returns `true` if the
-    /// replica is now `Withheld`. A resend changes nothing, and counts as a lost message.
+    /// replica is now `Withheld`. If the request was a resend, an earlier send may have arrived, so
+    /// the replica stays `Sent`, as if the resend were lost.
     pub fn withhold(&mut self, node: NodeId) -> bool {
         match self.get_mut(node) {
             Some(replica) if replica.open_sends == 1 => {

@@ -61,8 +61,8 @@ pub struct Put {
     horizon: Time,
     /// Set if a version from the future hides the put's current version.
     is_hidden: bool,
-    /// Set once a hidden put has asked for a version above all that a quorum has reported.
-    is_above_quorum: bool,
+    /// Set once the put has asked for a new version because it was hidden.
+    has_restarted_as_hidden: bool,
     /// Set once the first retry interval has passed.
     has_waited: bool,
     retry_at: Time,
@@ -107,72 +107,11 @@ impl Operation {
             restarts: 0,
             horizon: Time::NEVER,
             is_hidden: false,
-            is_above_quorum: false,
+            has_restarted_as_hidden: false,
             has_waited: false,
             retry_at: now + RETRY_EVERY,
             deadline,
         })
-    }
-
-    /// Makes a put treat versions after `horizon` as coming from a fast clock. Not needed with a
-    /// single clock.
-    pub(crate) fn set_horizon(&mut self, horizon: Time) {
-        self.as_put().horizon = horizon;
-    }
-
-    /// Returns `true` for a put that a version from the future hides.
-    pub(crate) fn is_hidden_put(&self) -> bool {
-        matches!(self, Operation::Put(put) if put.is_hidden)
-    }
-
-    /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked
-    /// for it.
-    ///
-    /// If the network can duplicate requests, the driver must now drop replies to earlier sends,
-    /// which would otherwise count for the new version.
-    pub(crate) fn set_version(&mut self, version: Version) {
-        let put = self.as_put();
-        if put.state == PutState::AwaitingVersion {
-            put.write.restart(put.write.progress.plan, version);
-            put.state = PutState::Open;
-            put.restarts += 1;
-            put.is_hidden = false;
-        }
-    }
-
-    /// Continues the put under a newer plan, with the same version. An older plan is ignored.
-    ///
-    /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop
-    /// replies to earlier sends. [`QuorumWrite::replan`] decides that. Pass `false` for
-    /// `may_keep_answers` if a replica may have been restored, and so lost what it acknowledged.
-    pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
-        let put = self.as_put();
-        if plan.epoch <= put.write.progress.plan.epoch {
-            return true;
-        }
-        put.replan.adopt(plan.epoch);
-        put.write.replan(plan, may_keep_answers)
-    }
-
-    /// Like [`Operation::replan_put`], but restarts with `version`. Call it if the new topology
-    /// records a `clear` that deletes all versions up to and including the put's. The driver must
-    /// drop replies to earlier sends.
-    pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
-        let put = self.as_put();
-        if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
-            put.replan.adopt(plan.epoch);
-            put.write.restart(plan, version);
-        } else {
-            let may_keep_answers = true;
-            self.replan_put(plan, may_keep_answers);
-        }
-    }
-
-    fn as_put(&mut self) -> &mut Put {
-        let Operation::Put(put) = self else {
-            unreachable!("the driver treats another operation as a put")
-        };
-        put
     }
 }
 
@@ -261,10 +200,15 @@ impl Put {
         if let Some(step) = self.restart_if_hidden() {
             return Some(step);
         }
-        if self.state == PutState::Open && (verdict == VoteResult::Lost || self.timed_out) {
-            return self.give_up();
+
+        let has_missed_quorum = verdict == VoteResult::Lost || self.timed_out;
+        if self.state != PutState::Open || !has_missed_quorum || self.awaits_better_outcome() {
+            return None;
         }
-        None
+        if let Some(step) = self.restart_above_floor() {
+            return Some(step);
+        }
+        Some(self.give_up())
     }
 
     /// Asks for a new plan if a replica has refused with a newer topology, and time remains.
@@ -308,7 +252,7 @@ impl Put {
         }
 
         self.state = PutState::AwaitingVersion;
-        self.is_above_quorum = true;
+        self.has_restarted_as_hidden = true;
         let above = match self.write.newer {
             Some(newer) => newer.max(floor),
             None => floor,
@@ -316,37 +260,41 @@ impl Put {
         Some(Step::NewVersion { above })
     }
 
-    /// Ends a put that has timed out, or whose version cannot reach a quorum. An untouched put that
-    /// a floor has refused restarts instead. Returns `None` if outstanding replies may still
-    /// improve the outcome.
-    fn give_up(&mut self) -> Option<Step<'static>> {
-        // Leave a hidden put to `restart_if_hidden`, which waits for a quorum of replies. On a busy
-        // key, a version chosen from a minority would keep being overtaken.
+    /// Returns `true` if a put that has missed its quorum should still wait for replies.
+    fn awaits_better_outcome(&self) -> bool {
+        // A hidden put restarts once a quorum has replied. On a busy key, a version chosen from
+        // fewer replies would keep being overtaken.
         if self.is_hidden && self.may_restart() && self.write.can_win_above_floor() {
+            return true;
+        }
+        if self.timed_out || self.write.is_untouched() {
+            return false;
+        }
+
+        // Giving up now would make the put indeterminate. But all pending replicas may yet refuse
+        // it, which leaves it untouched. Or a replica whose floor has refused the put may get the
+        // entry from a repair, and then acknowledge a resend.
+        self.write.may_prove_untouched() || self.write.can_win_above_floor()
+    }
+
+    /// Asks for a version above the floor that has refused the put.
+    fn restart_above_floor(&mut self) -> Option<Step<'static>> {
+        // A put that a replica may have applied could take effect twice, once under each version.
+        if !self.write.is_untouched() {
+            return None;
+        }
+        if !self.may_restart() || !self.write.can_win_above_floor() {
             return None;
         }
 
-        // If a replica may have applied the put, giving up makes it indeterminate. So wait while a
-        // better outcome is possible: all pending replicas may refuse the put, which leaves it
-        // untouched, or a replica whose floor has refused it may acknowledge a resend.
+        let above = self.write.floor?;
+        self.state = PutState::AwaitingVersion;
+        Some(Step::NewVersion { above })
+    }
+
+    /// Ends a put without a quorum: asks for hints, then reports it as failed or indeterminate.
+    fn give_up(&mut self) -> Step<'static> {
         let is_untouched = self.write.is_untouched();
-        if !is_untouched
-            && !self.timed_out
-            && (self.write.may_prove_untouched() || self.write.can_win_above_floor())
-        {
-            return None;
-        }
-
-        // Restart above a floor, but only if the put is untouched. Otherwise it could take effect
-        // twice, once under each version.
-        if is_untouched
-            && self.may_restart()
-            && self.write.can_win_above_floor()
-            && let Some(above) = self.write.floor
-        {
-            self.state = PutState::AwaitingVersion;
-            return Some(Step::NewVersion { above });
-        }
 
         // Keep hints only for an indeterminate put. An untouched put is about to be reported as
         // failed, so no hint may deliver it later.
@@ -354,7 +302,7 @@ impl Put {
         if let Some(target) = self.write.next_hint(is_over)
             && !is_untouched
         {
-            return Some(Step::Hint { target });
+            return Step::Hint { target };
         }
 
         // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
@@ -362,7 +310,7 @@ impl Put {
         let missing = self.write.missing(self.timed_out);
         let outcome =
             if is_untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
-        Some(Step::Answer(outcome))
+        Step::Answer(outcome)
     }
 
     /// Returns `true` if the put may ask for another version.
@@ -389,11 +337,11 @@ impl Put {
         let put_version = self.write.version;
         let version = match *answer {
             Ok(Reply::Stored { newer: Some(newer), .. }) => {
-                // A hidden put that has restarted has a version from the future itself, and so has
-                // a concurrent put that did the same. That put may win. Only a version far ahead of
-                // this put's own hides it again.
+                // Two concurrent puts may both be hidden, and both restart with versions from the
+                // future. Either may then win, so the loser need not restart again. It is hidden
+                // only by a version that is far ahead of its own.
                 let is_concurrent_put =
-                    self.is_above_quorum && !is_from_future(newer, put_version.time);
+                    self.has_restarted_as_hidden && !is_from_future(newer, put_version.time);
                 if is_concurrent_put {
                     return None;
                 }
@@ -425,5 +373,69 @@ impl Put {
             }
             _ => {}
         }
+    }
+}
+
+/// The driver's calls for the rare cases.
+impl Operation {
+    /// Makes a put treat versions after `horizon` as coming from a fast clock. Not needed with a
+    /// single clock.
+    pub(crate) fn set_horizon(&mut self, horizon: Time) {
+        self.as_put().horizon = horizon;
+    }
+
+    /// Returns `true` for a put that a version from the future hides.
+    pub(crate) fn is_hidden_put(&self) -> bool {
+        matches!(self, Operation::Put(put) if put.is_hidden)
+    }
+
+    /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked
+    /// for it.
+    ///
+    /// If the network can duplicate requests, the driver must now drop replies to earlier sends,
+    /// which would otherwise count for the new version.
+    pub(crate) fn set_version(&mut self, version: Version) {
+        let put = self.as_put();
+        if put.state == PutState::AwaitingVersion {
+            put.write.restart(put.write.progress.plan, version);
+            put.state = PutState::Open;
+            put.restarts += 1;
+            put.is_hidden = false;
+        }
+    }
+
+    /// Continues the put under a newer plan, with the same version. An older plan is ignored.
+    ///
+    /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop
+    /// replies to earlier sends. [`QuorumWrite::replan`] decides that. Pass `false` for
+    /// `may_keep_answers` if a replica may have been restored, and so lost what it acknowledged.
+    pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+        let put = self.as_put();
+        if plan.epoch <= put.write.progress.plan.epoch {
+            return true;
+        }
+        put.replan.adopt(plan.epoch);
+        put.write.replan(plan, may_keep_answers)
+    }
+
+    /// Like [`Operation::replan_put`], but restarts with `version`. Call it if the new topology
+    /// records a `clear` that deletes all versions up to and including the put's. The driver must
+    /// drop replies to earlier sends.
+    pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
+        let put = self.as_put();
+        if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
+            put.replan.adopt(plan.epoch);
+            put.write.restart(plan, version);
+        } else {
+            let may_keep_answers = true;
+            self.replan_put(plan, may_keep_answers);
+        }
+    }
+
+    fn as_put(&mut self) -> &mut Put {
+        let Operation::Put(put) = self else {
+            unreachable!("the driver treats another operation as a put")
+        };
+        put
     }
 }

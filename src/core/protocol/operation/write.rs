@@ -45,7 +45,7 @@ pub struct QuorumWrite {
     /// See [`Operation::heed_ballots`](super::Operation::heed_ballots).
     pub heeds_ballots: bool,
     /// Set if the last [`QuorumWrite::replan`] kept the acknowledgements from an earlier epoch.
-    has_older_answers: bool,
+    has_kept_answers: bool,
     /// The replicas that [`QuorumWrite::next_hint`] has returned.
     hinted: NodeList,
     /// Set if a replica may have applied the write although `progress` does not show it: the
@@ -74,7 +74,7 @@ impl QuorumWrite {
             newer: None,
             floor: None,
             heeds_ballots: false,
-            has_older_answers: false,
+            has_kept_answers: false,
             hinted: NodeList::NONE,
             has_untracked_copy: false,
         }
@@ -150,11 +150,10 @@ impl QuorumWrite {
             Ok(Reply::Stored { ballot, .. }) if self.is_outvoted_by(ballot) => {
                 self.on_outvoted(from)
             }
-            // If the replica's `newer` version is below the current one, it is replying to a
-            // request from before a restart. That is no acknowledgement, and is ignored.
-            Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
-                self.on_stored(from, newer)
-            }
+            // `newer` hides the version that the replica was sent. If it is below the current
+            // version, the reply is to a request from before a restart, and does not count.
+            Ok(Reply::Stored { newer: Some(newer), .. }) if newer < self.version => {}
+            Ok(Reply::Stored { newer, .. }) => self.on_stored(from, newer),
             Ok(Reply::Fenced { epoch, .. }) => self.progress.on_fenced(from, epoch),
             Ok(_) => {}
             Err(refusal) => self.on_refusal(from, refusal, replan),
@@ -223,8 +222,8 @@ impl QuorumWrite {
             Refusal::Stopped => Failed(Stopped),
         };
 
-        // These refusals prove that the replica did not apply one request. If the request was
-        // resent, the replica may still have applied another copy of it.
+        // These refusals prove that the replica did not apply the request. That clears the replica
+        // only if the request was sent once: after a resend, it may have applied another copy.
         let is_proof = matches!(replica.state, Outdated | Floored | Failed(Refused));
         if is_proof && replica.open_sends == 1 {
             replica.open_sends = 0;
@@ -242,29 +241,25 @@ impl QuorumWrite {
     ///
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may
     /// acknowledge and then die, and its death may be the reason for the new epoch.
-    pub fn replan(&mut self, plan: WritePlan, mut may_keep_answers: bool) -> bool {
-        // A new owner may have accepted a client's write although it is below the range's floor.
-        // Ask again as `Origin::Unconfirmed`, which makes each replica check its floor even if it
-        // has the entry.
-        if self.depends_on_new_owner(&plan)
-            && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } =
-                &mut self.request
-        {
+    pub fn replan(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+        // When new owners take over, their acknowledgements may have skipped one of two checks.
+        // Then all replicas are asked again.
+        let may_miss_floor = self.new_owner_may_miss_floor(&plan);
+        let may_miss_ballot = self.new_owner_may_miss_ballot(&plan);
+        if may_miss_floor && let Request::Put { origin, .. } = &mut self.request {
+            // This makes each replica check its floor, even if it already has the entry.
             *origin = Origin::Unconfirmed;
-            may_keep_answers = false;
         }
 
-        // A new owner learns the key's ballot only when the range is copied to it. If it
-        // acknowledged in an earlier epoch, it may therefore have missed a higher ballot. That was
-        // harmless while the old owners had to vote too, but now the new owner must vote again.
-        if self.heeds_ballots
-            && self.has_older_answers
-            && self.new_owners(&plan).any(may_have_applied)
-        {
-            may_keep_answers = false;
-        }
+        let may_keep_answers = may_keep_answers && !may_miss_floor && !may_miss_ballot;
+        self.has_kept_answers = self.switch_plan(plan, may_keep_answers);
+        self.resend();
+        self.has_kept_answers
+    }
 
-        // Carry each replica's progress over to the new plan.
+    /// Carries each replica's progress over to `plan`. Returns `true` if the acknowledgements still
+    /// count.
+    fn switch_plan(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let (old, keeps_answers) = self.progress.replan(plan, may_keep_answers, ());
         for old_replica in old.iter() {
             let Some(replica) = self.progress.get_mut(old_replica.node) else {
@@ -283,23 +278,36 @@ impl QuorumWrite {
             replica.state = if keeps_answers && is_done(old_replica) { Done } else { Idle };
         }
 
-        self.has_older_answers = keeps_answers;
         self.progress.recount(is_done);
-        self.resend();
         keeps_answers
     }
 
-    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner
-    /// has acknowledged it.
+    /// Returns `true` if a new owner that takes over in `plan` may have accepted a client's write
+    /// that is below the range's floor.
     ///
-    /// A new owner accepts any version until it learns the range's floor, which arrives with the
-    /// first page of copied data. If the entry is below that floor, the page or a later repair
-    /// drops the entry. An old owner knows the floor, so its acknowledgement rules that out.
-    fn depends_on_new_owner(&self, plan: &WritePlan) -> bool {
-        let is_old =
+    /// A new owner accepts any version until it learns the floor, which arrives with the first page
+    /// of copied data. If the entry is below that floor, the page or a later repair drops the
+    /// entry. An old owner knows the floor, so its acknowledgement rules that out.
+    fn new_owner_may_miss_floor(&self, plan: &WritePlan) -> bool {
+        let is_from_client = matches!(
+            self.request,
+            Request::Put { origin: Origin::Client | Origin::Unconfirmed, .. }
+        );
+        let is_old_owner =
             |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
-        self.new_owners(plan).any(may_have_applied)
-            && !self.progress.iter().any(|replica| is_old(replica) && is_done(replica))
+        let has_old_owner_acked =
+            self.progress.iter().any(|replica| is_old_owner(replica) && is_done(replica));
+        is_from_client && !has_old_owner_acked && self.new_owners(plan).any(may_have_applied)
+    }
+
+    /// Returns `true` if a new owner that takes over in `plan` may have acknowledged the write
+    /// without knowing of a higher ballot.
+    ///
+    /// A new owner learns the key's ballot only when the range is copied to it, so an
+    /// acknowledgement that was kept from an earlier epoch may have missed that ballot. This was
+    /// harmless while the old owners had to vote too.
+    fn new_owner_may_miss_ballot(&self, plan: &WritePlan) -> bool {
+        self.heeds_ballots && self.has_kept_answers && self.new_owners(plan).any(may_have_applied)
     }
 
     /// Returns the replicas that take over in `plan`.

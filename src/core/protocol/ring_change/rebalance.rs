@@ -397,7 +397,8 @@ fn is_needed_for_majority(run: &ChangeRun, node: NodeId) -> bool {
 }
 
 /// Returns the node to blame for an abort if every member of the new ring has lost its election
-/// state, and so may not vote. That ring could never elect a leader.
+/// state, and so may not vote. That ring could never elect a leader. Returns `None` once the change
+/// can no longer abort.
 fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
     let has_elections = !record.voters.is_empty();

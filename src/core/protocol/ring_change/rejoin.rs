@@ -177,46 +177,20 @@ impl Rejoin {
         run.stream(plan);
     }
 
-    /// Plans a restore, and starts its streams. It may instead abort, or first raise the epoch.
-    ///
-    /// Normally the node merges each range from N - W + 1 healthy replicas, which overlap every
-    /// write quorum. If any range has fewer, the node also *salvages*: the other replicas send the
-    /// data that they have left, and their floors. Without the floors, the node could acknowledge a
-    /// put that the next repair drops, or accept a deleted value from a late hint.
+    /// Starts the streams of a restore. It may instead abort, or first raise the epoch.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
-        let node = self.node;
-        let is_healthy = |owner: &NodeId| {
-            *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner)
-        };
-
-        // One range with too few donors changes the plan for all ranges, so build both plans.
-        let mut healthy_only_plan = StreamPlan::default();
-        let mut salvage_plan = StreamPlan::default();
-        let mut lacks_donors = false;
-        for (range, owners) in self.ranges(&run.topology) {
-            let needed = owners.len() - Level::Quorum.need(owners.len()) + 1;
-            let donors: Replicas =
-                owners.as_slice().iter().copied().filter(is_healthy).take(needed).collect();
-            lacks_donors |= donors.len() < needed;
-
-            healthy_only_plan.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            healthy_only_plan.add(StreamKind::Prune, donors.as_slice(), &[node], range);
-
-            salvage_plan.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            salvage_plan.add(
-                StreamKind::Salvage,
-                owners.without(&donors).as_slice(),
-                &[node],
-                range,
-            );
-        }
+        let lacks_donors = self
+            .ranges(&run.topology)
+            .any(|(_, owners)| self.donors(run, owners).len() < donors_needed(owners));
 
         // With too few donors, a silent replica may hold the only copy of an acknowledged write, so
-        // an online restore aborts. An offline restore aborts only if the node has lost synced
-        // records, which it reports as a lost vote. The write could then be below the node's floor,
-        // so that lacking it would later be mistaken for proof that it was deleted.
+        // an online restore aborts.
+        //
+        // An offline restore aborts only if the node has lost synced records, which it reports as a
+        // lost vote. The missing write could then be below the node's floor, and would later count
+        // as deleted.
         let is_online = self.kind == RejoinKind::OnlineRestore;
-        let needs_all_replicas = lacks_donors && (is_online || run.lost_vote.contains(&node));
+        let needs_all_replicas = lacks_donors && (is_online || run.lost_vote.contains(&self.node));
         let first_silent = run.silent_targets().next();
         if needs_all_replicas && let Some(silent) = first_silent {
             run.end_aborted(silent);
@@ -233,8 +207,43 @@ impl Rejoin {
 
         run.moved.possible_loss = lacks_donors;
         self.prunes_last = lacks_donors;
-        let plan = if lacks_donors { salvage_plan } else { healthy_only_plan };
+        let plan = if lacks_donors { self.salvage_plan(run) } else { self.normal_plan(run) };
         run.stream(plan);
+    }
+
+    /// Chooses the healthy `owners` to copy from, up to the number [needed](donors_needed).
+    fn donors(&self, run: &ChangeRun, owners: &Replicas) -> Replicas {
+        let is_healthy = |owner: &NodeId| {
+            *owner != self.node && !run.silent.contains(owner) && !run.recovering.contains(owner)
+        };
+        owners.as_slice().iter().copied().filter(is_healthy).take(donors_needed(owners)).collect()
+    }
+
+    /// Plans to merge each range from its donors, and to prune it against them.
+    fn normal_plan(&self, run: &ChangeRun) -> StreamPlan {
+        let mut plan = StreamPlan::default();
+        for (range, owners) in self.ranges(&run.topology) {
+            let donors = self.donors(run, owners);
+            plan.add(StreamKind::Merge, donors.as_slice(), &[self.node], range);
+            plan.add(StreamKind::Prune, donors.as_slice(), &[self.node], range);
+        }
+        plan
+    }
+
+    /// Plans a restore in which some range has too few donors. The node also *salvages*: the other
+    /// replicas send the data that they have left, and their floors.
+    ///
+    /// Without the floors, the node could acknowledge a put that the next repair drops, or accept a
+    /// deleted value from a late hint.
+    fn salvage_plan(&self, run: &ChangeRun) -> StreamPlan {
+        let mut plan = StreamPlan::default();
+        for (range, owners) in self.ranges(&run.topology) {
+            let donors = self.donors(run, owners);
+            let others = owners.without(&donors);
+            plan.add(StreamKind::Merge, donors.as_slice(), &[self.node], range);
+            plan.add(StreamKind::Salvage, others.as_slice(), &[self.node], range);
+        }
+        plan
     }
 
     /// Prunes the node's ranges against all their replicas: see "Lost deletes" in the module docs.
@@ -256,4 +265,9 @@ impl Rejoin {
         let is_restore = self.kind != RejoinKind::HandOff;
         topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node) == is_restore)
     }
+}
+
+/// Returns N - W + 1, the number of `owners` that overlaps every write quorum.
+fn donors_needed(owners: &Replicas) -> usize {
+    owners.len() - Level::Quorum.need(owners.len()) + 1
 }

@@ -23,7 +23,8 @@
 //! tombstones up to the floor can be purged without a grace period. That is safe only if every
 //! owner has every write that the floor covers. So for each group with tombstones:
 //!
-//! 1. The pass takes the time of its first digests as the new floor.
+//! 1. The pass takes the time of its first digests as the new floor, or its caller's limit if that
+//!    is earlier.
 //! 2. The owners *promise* durably to refuse writes up to that floor. Otherwise a delayed write
 //!    could reach one owner after the comparison, and the other owners would count it as deleted.
 //! 3. The pass compares the owners again, streams the differences, and has the owners fsync.

@@ -93,7 +93,7 @@ pub struct ChangeRun {
     /// removed by force are silent from the start.
     pub silent: BTreeSet<NodeId>,
     /// The nodes that the change no longer waits for, because the operator has since asked to
-    /// remove them by force. They are silent too.
+    /// remove them by force. They become silent too.
     pub given_up: BTreeSet<NodeId>,
     /// The nodes that reported at a fence that they lost data.
     pub recovering: BTreeSet<NodeId>,

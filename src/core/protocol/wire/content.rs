@@ -107,7 +107,6 @@ fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
         && ranges.is_sorted_by(|one, next| one.last < next.first)
 }
 
-/// Returns `true` if no range ends before it starts, and no floor is above its promise.
 fn are_valid_floors(floors: &[RangeFloor]) -> bool {
     floors
         .iter()

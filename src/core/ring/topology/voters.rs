@@ -25,7 +25,6 @@ pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
     founders
 }
 
-/// A predicate on nodes.
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
 
 impl TopologyRecord {
@@ -55,8 +54,10 @@ impl TopologyRecord {
 
     /// Returns the voters that the next topology should have, or `None` if they are unchanged.
     ///
-    /// Drops the voters that leave the ring or have lost their vote (their election state). Fills
-    /// their seats with live nodes that are in both the current and the next ring, lowest id first.
+    /// Drops the voters that leave the ring or have lost their vote (their election state). Adds
+    /// live nodes that are in both the current and the next ring, lowest id first. The count is
+    /// always odd, and at most [`MAX_VOTERS`].
+    ///
     /// Also returns `None` if there are no voters now, because nobody could approve the change.
     pub(crate) fn next_voters(
         &self,

@@ -12,21 +12,26 @@
 //! ```
 //!
 //! [`runs`] chooses the run. A record is either an *entry* (a write to a key) or a *control
-//! record*, such as a [floor or promise](super#floors-and-promises). Records keep their order,
-//! and one is dropped only if a replay of the WAL does not need it:
+//! record*. Records keep their order, and one is dropped only if a replay of the WAL does not need
+//! it.
 //!
-//! - **A hidden entry**, which a later record replaced or discarded. The later record is fsynced
-//!   before the run is removed. Otherwise a power loss could lose both.
-//! - **A droppable entry** (a tombstone or expired value at or below its floor), but only if no
-//!   older segment has a hidden entry. The hidden entry could be an older value of the same key,
-//!   which a replay would resurrect once the tombstone is gone.
-//! - **A discard**, which deletes all earlier entries in some token ranges, but only if the run
-//!   starts at the oldest segment, so that those entries are dropped with it. A discard also resets
-//!   floors and promises, so it is kept if an earlier floor or promise is kept.
-//! - **A floor, promise or clear** (a discard up to some version) that is no longer the highest
-//!   anywhere in its range. A floor also replaces a promise that is not above it.
-//! - **Any other control record** that is not the newest of its kind.
+//! # Entries
+//! - A *hidden* entry is one that a later record has replaced or discarded. It is always dropped.
+//!   The later record is fsynced first, or a power loss could lose both.
+//! - A *droppable* entry is a tombstone or an expired value at or below its
+//!   [floor](super#floors-and-promises). It is dropped only if no older segment has a hidden entry.
+//!   Say that segment 1 has `put a`, and segment 2 has `del a`. If a compaction of segment 2 alone
+//!   dropped the tombstone, a replay would bring `a` back.
 //!
+//! # Control records
+//! - A *full discard* deletes all earlier entries, floors and promises in some token ranges. It is
+//!   dropped only together with all of those. So the run must start at the oldest segment, and must
+//!   keep no earlier floor or promise.
+//! - A floor, a promise or a *clear* (a discard up to some version) is dropped once it is no longer
+//!   the highest anywhere in its range. A floor also replaces a promise that is not above it.
+//! - Of any other kind, only the newest record is kept.
+//!
+//! # Concurrency and cost
 //! Concurrent writes are safe: they never go into the run, so they can only make more of it
 //! obsolete. The table switches to the copies only once they are readable, so an abandoned
 //! compaction changes nothing.
@@ -67,20 +72,20 @@ struct WalShape {
     /// The ordinals of all segments.
     ordinals: Vec<u32>,
     /// The number of discards, floors and promises so far.
-    changes: u64,
+    range_changes: u64,
     /// The size of the open segment, in steps of 1 / [`SEARCHES`] of its capacity.
-    filled: u64,
+    filled_steps: u64,
 }
 
 impl WalShape {
-    fn new(segments: &[SegmentInfo], changes: u64, capacity: u64) -> WalShape {
+    fn new(segments: &[SegmentInfo], range_changes: u64, capacity: u64) -> WalShape {
         let step_bytes = (capacity / SEARCHES).max(1);
-        let filled = match segments.last() {
+        let filled_steps = match segments.last() {
             Some(open) => u64::from(open.bytes) / step_bytes,
             None => 0,
         };
         let ordinals = segments.iter().map(|info| info.segment).collect();
-        WalShape { ordinals, changes, filled }
+        WalShape { ordinals, range_changes, filled_steps }
     }
 }
 
@@ -92,8 +97,8 @@ pub struct Compaction {
     run: RangeInclusive<u32>,
     /// `true` if droppable entries can be dropped, because no older segment has a hidden entry.
     drops_entries: bool,
-    /// `true` while discards can be dropped: the run begins the WAL, and no floor or promise was
-    /// kept so far.
+    /// `true` while full discards can be dropped: the run begins the WAL, and no floor or promise
+    /// was kept so far.
     drops_discards: bool,
     records: CompactionRecords,
 }
@@ -153,7 +158,8 @@ impl Store {
     pub fn finish_compactions(&self, must_stop: impl Fn() -> bool) -> Result<(), StorageError> {
         while !must_stop() {
             let was_compacting = self.is_compacting();
-            self.maintain_by_timer(false)?;
+            let is_sync_due = false;
+            self.maintain_by_timer(is_sync_due)?;
             if !was_compacting && !self.is_compacting() {
                 break;
             }
@@ -191,7 +197,7 @@ impl Store {
         // If the first search closes the open segment, a second one follows at once, because an
         // idle store may get no further call.
         for _ in 0..2 {
-            let Some(segments) = self.segment_usage(compacting) else { break };
+            let Some(segments) = self.usage_if_changed(compacting) else { break };
             let is_cluttered = self.is_cluttered(compacting.capacity);
             match choose(&segments, compacting.capacity, is_cluttered) {
                 CompactionChoice::Compaction { run, is_clean_before } => {
@@ -225,15 +231,15 @@ impl Store {
 
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the
     /// last call.
-    fn segment_usage(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
+    fn usage_if_changed(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
         let segments = self.wal.segments();
-        let changes = self.control().changes;
-        let shape = WalShape::new(&segments, changes, compacting.capacity);
+        let range_changes = self.control().changes;
+        let shape = WalShape::new(&segments, range_changes, compacting.capacity);
 
         // Compare with the last search, and skip this one if it would find nothing new.
         let last_shape = compacting.last_search.as_ref();
         let is_same_shape = last_shape == Some(&shape);
-        let has_range_changes = last_shape.is_none_or(|last| last.changes != changes);
+        let has_range_changes = last_shape.is_none_or(|last| last.range_changes != range_changes);
         compacting.last_search = Some(shape);
 
         let live_bytes = self.table.kept_bytes();
@@ -243,7 +249,16 @@ impl Store {
             return None;
         }
         compacting.last_live_bytes = live_bytes;
+        Some(self.measure_segments(&segments, has_range_changes))
+    }
 
+    /// Adds up the needed and the obsolete bytes of each segment. `has_range_changes` is `true` if
+    /// a discard, floor or promise may have been logged since the last call.
+    fn measure_segments(
+        &self,
+        segments: &[SegmentInfo],
+        has_range_changes: bool,
+    ) -> Vec<SegmentUsage> {
         let entries = self.table.usage();
         let mut control = self.control();
         // Floors and promises become outdated only through another discard, floor or promise.
@@ -253,7 +268,7 @@ impl Store {
 
         let controls = control.usage();
         let mut usages = Vec::with_capacity(segments.len());
-        for info in &segments {
+        for info in segments {
             let entry_usage = segment_total(&entries, info);
             let control_usage = segment_total(&controls, info);
             let outdated = segment_total(&control.outdated, info);
@@ -267,7 +282,7 @@ impl Store {
                 hidden: control.hidden_bytes(info, &entries),
             });
         }
-        Some(usages)
+        usages
     }
 
     /// Scans the next shards for records in the run. After the last shard, adds the control records
@@ -330,8 +345,8 @@ impl Store {
     ) -> Result<Option<RecordBody>, StorageError> {
         let body = self.wal.read(at)?.body;
         if !has_range(&body) {
-            // Of these records only the newest of each kind counts, and a newer one may have been
-            // logged during the compaction.
+            // This is no discard, floor or promise, so only the newest of its kind counts. A newer
+            // one may have been logged during the compaction.
             let is_latest = self.latest(body.kind()) == Some(at);
             return Ok(if is_latest { Some(body) } else { None });
         }
@@ -368,9 +383,10 @@ impl Store {
 
         // The newer records that replace the dropped ones may not be on disk yet.
         self.wal.sync()?;
-        // Every record states how far the WAL was fsynced, so a no-op proves the fsync above.
-        // Without the proof, recovery could mistake a corrupt newer record for a torn write and cut
-        // it off. The key's old entry is gone too by then, so the key would silently vanish.
+
+        // Suppose that one of those newer records is corrupted later. Recovery could mistake it for
+        // a torn write and cut it off, and with the old entry gone, the key would silently vanish.
+        // Every record states how far the WAL was fsynced, so a no-op rules out a torn write.
         self.log_noop()?;
         self.wal.sync()?;
 

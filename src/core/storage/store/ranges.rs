@@ -1,8 +1,9 @@
 //! Operations on token ranges: paging, epoch changes, discards, floors and promises.
 //!
 //! Ring changes and repair use these to copy, compare and drop ranges. A *discard* removes entries
-//! without leaving tombstones. The [parent module](super) defines floors, promises and lineages,
-//! and [`Key::is_hidden`] hidden keys.
+//! without leaving tombstones. Up to a range's *floor*, a missing key counts as deleted. Up to its
+//! *promise*, puts are rejected. The [parent module](super) explains both, and lineages too. For
+//! hidden keys, see [`Key::is_hidden`].
 //!
 //! Changes are only staged in the WAL. Except for expiry, the caller must fsync them, up to the
 //! returned position, before replying.
@@ -10,6 +11,7 @@
 use super::*;
 use crate::types::Token;
 
+/// Reading ranges.
 impl Store {
     /// Returns the versions of at most `limit` keys after the key `after`, and whether more follow.
     ///
@@ -56,17 +58,21 @@ impl Store {
         }
     }
 
-    /// Returns each shard's token range, ascending.
-    pub fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
-        self.table.parts(TokenRange::ALL).map(|(_, range)| range)
-    }
-
-    /// Returns a digest of the shard of `token` in O(1). Stores with equal digests have equal
-    /// listings for that shard.
+    /// Calls `visit` with each non-hidden key in `range`, its version, and whether it has a value
+    /// at `now`.
     ///
-    /// It is `None` if the shard has an entry with an expiry time or a lineage.
-    pub fn shard_digest(&self, token: Token) -> Option<RangeDigest> {
-        self.table.lock(token).plain_digest()
+    /// The order is arbitrary, which is faster than paging. `visit` runs under a shard lock.
+    pub(crate) fn visit(
+        &self,
+        range: TokenRange,
+        now: Time,
+        mut visit: impl FnMut(&Key, Version, bool),
+    ) {
+        for (shard, part) in self.table.lock_parts(range) {
+            for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
+                visit(key, slot.version, !slot.is_dead(now));
+            }
+        }
     }
 
     /// Like [`Store::versions`], with whole entries: as many as fit in `bytes`, but at least one.
@@ -179,21 +185,17 @@ impl Store {
             .is_some_and(|slot| slot.is_plain_value() && slot.version == version)
     }
 
-    /// Calls `visit` with each non-hidden key in `range`, its version, and whether it has a value
-    /// at `now`.
-    ///
-    /// The order is arbitrary, which is faster than paging. `visit` runs under a shard lock.
-    pub(crate) fn visit(
-        &self,
-        range: TokenRange,
-        now: Time,
-        mut visit: impl FnMut(&Key, Version, bool),
-    ) {
-        for (shard, part) in self.table.lock_parts(range) {
-            for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
-                visit(key, slot.version, !slot.is_dead(now));
+    /// Returns `true` if `select` accepts the tokens of some entry, floor or promise. O(keys).
+    pub(crate) fn holds_any(&self, select: impl Fn(TokenRange) -> bool) -> bool {
+        for (shard, part) in self.table.lock_parts(TokenRange::ALL) {
+            if shard.within(part).any(|(key, _)| select(TokenRange::single(key.token()))) {
+                return true;
+            }
+            if shard.range_floors(part).iter().any(|floor| select(floor.range)) {
+                return true;
             }
         }
+        false
     }
 
     /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
@@ -203,6 +205,22 @@ impl Store {
         self.table.digests(groups, now)
     }
 
+    /// Returns each shard's token range, ascending.
+    pub fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
+        self.table.parts(TokenRange::ALL).map(|(_, range)| range)
+    }
+
+    /// Returns a digest of the shard of `token` in O(1). Stores with equal digests have equal
+    /// listings for that shard.
+    ///
+    /// It is `None` if the shard has an entry with an expiry time or a lineage.
+    pub fn shard_digest(&self, token: Token) -> Option<RangeDigest> {
+        self.table.lock(token).plain_digest()
+    }
+}
+
+/// Epochs and discards.
+impl Store {
     /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing
     /// unless `epoch` is newer.
     ///
@@ -267,8 +285,8 @@ impl Store {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
-    /// Applies a delete that this store has missed. Another replica lacks `key` and has this
-    /// `floor`, so a value at or below the floor was deleted, and is dropped here too.
+    /// Applies a delete that this store has missed. Another replica has this `floor` and lacks
+    /// `key`, which proves that any value up to the floor was deleted. Drops such a value here too.
     ///
     /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
     pub(crate) fn drop_deleted(
@@ -287,6 +305,144 @@ impl Store {
         Ok(Some(position))
     }
 
+    /// Discards the entries of `ranges` up to the version `upto`, one shard at a time.
+    fn discard_upto(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> StoreResult<WalPosition> {
+        let mut control = self.control_in(epoch)?;
+        let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
+        for shard_parts in parts.chunk_by(|(index, _), (next_index, _)| index == next_index) {
+            let (index, _) = shard_parts[0];
+            let mut shard = self.table.lock_shard(index);
+            let mut ranges: Vec<_> = shard_parts.iter().map(|(_, part)| *part).collect();
+            ranges.retain(|range| shard.would_discard(*range, upto));
+            if ranges.is_empty() {
+                continue;
+            }
+
+            // Log one record per shard, under its lock. If one record covered all shards, a later
+            // shard could accept a put after that record and then discard it, but a replay would
+            // keep the put.
+            let record = RecordBody::Discard { ranges: ranges.clone(), upto };
+            self.append(&mut control, epoch, record)?;
+            for range in ranges {
+                self.forget(&mut control, shard.discard(range, upto));
+            }
+        }
+        Ok(control.position)
+    }
+
+    /// Removes discarded entries from the cache. Also records their timestamps, which compaction
+    /// must preserve so that the clock does not reuse a version after a restart.
+    fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
+        for (key, slot) in discarded {
+            control.add_discarded(slot.at.segment, slot.version.time);
+            self.cache().remove(&key);
+        }
+    }
+
+    /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are
+    /// locked.
+    fn control_in(&self, epoch: Epoch) -> StoreResult<MutexGuard<'_, ControlRecords>> {
+        let control = self.control();
+        if self.epoch() == epoch { Ok(control) } else { Err(StoreRefusal::Epoch(self.epoch())) }
+    }
+}
+
+/// Floors and promises.
+impl Store {
+    /// Returns the floors and promises in `ranges`, ascending, without the parts that have neither.
+    pub fn floors(&self, ranges: &[TokenRange]) -> Vec<RangeFloor> {
+        let parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
+        parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
+    }
+
+    /// Promises that [`Store::put`] will accept no new entry at or below `upto` in `ranges`.
+    pub fn promise(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> StoreResult<WalPosition> {
+        let mut control = self.control_in(epoch)?;
+        for &range in ranges {
+            if self.table.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
+                self.append(&mut control, epoch, RecordBody::Promise { range, version: upto })?;
+                for (mut shard, part) in self.table.lock_parts(range) {
+                    shard.promised.raise(part, upto);
+                }
+            }
+        }
+        Ok(control.position)
+    }
+
+    /// Raises the floor of `ranges` wherever it is lower.
+    pub fn raise_floor(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        floor: Version,
+    ) -> StoreResult<WalPosition> {
+        let mut control = self.control_in(epoch)?;
+        for &range in ranges {
+            if self.table.any_piece(range, |_, piece| piece.floor < floor) {
+                // Floors do not affect how entries are replayed, so one record serves all shards.
+                self.append(&mut control, epoch, RecordBody::Floor { range, version: floor })?;
+                for (mut shard, part) in self.table.lock_parts(range) {
+                    shard.raise_floor(part, floor);
+                }
+            }
+        }
+        Ok(control.position)
+    }
+
+    /// Prepares to take over ranges from a *donor*, a replica with these `floors`. Idempotent.
+    ///
+    /// 1. Drops the entries at or below the donor's floors. This store may have accepted them since
+    ///    the range began to move here, but the donor would have rejected them.
+    /// 2. Adopts the donor's promises, so that it accepts no more such puts.
+    ///
+    /// The caller raises the floors later, once all of the donor's entries have arrived.
+    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
+        for &RangeFloor { range, floor, promised } in floors {
+            self.discard(epoch, &self.tokens_below_floor(range, floor))?;
+            self.promise(epoch, &[range], promised)?;
+        }
+        Ok(self.control().position)
+    }
+
+    /// Returns the tokens in `range` whose entries a donor with this `floor` would have rejected,
+    /// each as a range of its own.
+    fn tokens_below_floor(&self, range: TokenRange, floor: Version) -> Vec<TokenRange> {
+        let mut tokens = Vec::new();
+        for (shard, part) in self.table.lock_parts(range) {
+            for (key, slot) in shard.within(part) {
+                // Old ballots are harmless.
+                if slot.version > floor || key.is_ballot() {
+                    continue;
+                }
+                // A repeated `inherit` must keep the entries that the donor has sent meanwhile. The
+                // first call has raised the promise to at least `floor`, so they are not above it.
+                let promise = shard.bound(key.token());
+                if slot.version > promise {
+                    tokens.push(TokenRange::single(key.token()));
+                }
+            }
+        }
+
+        // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may
+        // share a token.
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
+    }
+}
+
+/// Expiry.
+impl Store {
     /// Replaces each value that has expired `by` this time with a tombstone of its version, so that
     /// a compaction frees its bytes. Digests do not change. O(keys).
     pub(crate) fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
@@ -360,148 +516,6 @@ impl Store {
         match self.absorb(epoch, key, &tombstone)? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),
-        }
-    }
-
-    /// Discards the entries of `ranges` up to the version `upto`, one shard at a time.
-    fn discard_upto(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        upto: Version,
-    ) -> StoreResult<WalPosition> {
-        let mut control = self.control_in(epoch)?;
-        let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
-        for shard_parts in parts.chunk_by(|(index, _), (next_index, _)| index == next_index) {
-            let (index, _) = shard_parts[0];
-            let mut shard = self.table.lock_shard(index);
-            let mut ranges: Vec<_> = shard_parts.iter().map(|(_, part)| *part).collect();
-            ranges.retain(|range| shard.would_discard(*range, upto));
-            if ranges.is_empty() {
-                continue;
-            }
-
-            // Log one record per shard, under its lock. If one record covered all shards, a later
-            // shard could accept a put after that record and then discard it, but a replay would
-            // keep the put.
-            let record = RecordBody::Discard { ranges: ranges.clone(), upto };
-            self.append(&mut control, epoch, record)?;
-            for range in ranges {
-                self.forget(&mut control, shard.discard(range, upto));
-            }
-        }
-        Ok(control.position)
-    }
-
-    /// Raises the floor of `ranges` wherever it is lower.
-    pub fn raise_floor(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        floor: Version,
-    ) -> StoreResult<WalPosition> {
-        let mut control = self.control_in(epoch)?;
-        for &range in ranges {
-            if self.table.any_piece(range, |_, piece| piece.floor < floor) {
-                // Floors do not affect how entries are replayed, so one record serves all shards.
-                self.append(&mut control, epoch, RecordBody::Floor { range, version: floor })?;
-                for (mut shard, part) in self.table.lock_parts(range) {
-                    shard.raise_floor(part, floor);
-                }
-            }
-        }
-        Ok(control.position)
-    }
-
-    /// Promises that [`Store::put`] will accept no new entry at or below `upto` in `ranges`.
-    pub fn promise(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        upto: Version,
-    ) -> StoreResult<WalPosition> {
-        let mut control = self.control_in(epoch)?;
-        for &range in ranges {
-            if self.table.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
-                self.append(&mut control, epoch, RecordBody::Promise { range, version: upto })?;
-                for (mut shard, part) in self.table.lock_parts(range) {
-                    shard.promised.raise(part, upto);
-                }
-            }
-        }
-        Ok(control.position)
-    }
-
-    /// Prepares to receive the entries of a *sender*, a replica with these `floors`. Idempotent.
-    ///
-    /// Since the range began to move here, this store may have accepted puts at or below the
-    /// sender's floor, where such versions count as deleted. It drops those entries, and adopts the
-    /// sender's promises. The caller raises the floors later, once all entries have arrived.
-    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
-        for &RangeFloor { range, floor, promised } in floors {
-            self.discard(epoch, &self.tokens_below_floor(range, floor))?;
-            self.promise(epoch, &[range], promised)?;
-        }
-        Ok(self.control().position)
-    }
-
-    /// Returns the tokens in `range` whose entries a sender with this `floor` would have rejected,
-    /// each as a range of its own.
-    fn tokens_below_floor(&self, range: TokenRange, floor: Version) -> Vec<TokenRange> {
-        let mut tokens = Vec::new();
-        for (shard, part) in self.table.lock_parts(range) {
-            for (key, slot) in shard.within(part) {
-                // Old ballots are harmless.
-                if slot.version > floor || key.is_ballot() {
-                    continue;
-                }
-                // Keep entries at or below our own promise, or a repeated `inherit` would drop
-                // entries that the sender has transferred since the first one.
-                if slot.version > shard.bound(key.token()) {
-                    tokens.push(TokenRange::single(key.token()));
-                }
-            }
-        }
-
-        // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may
-        // share a token.
-        tokens.sort_unstable();
-        tokens.dedup();
-        tokens
-    }
-
-    /// Returns the floors and promises in `ranges`, ascending, without the parts that have neither.
-    pub fn floors(&self, ranges: &[TokenRange]) -> Vec<RangeFloor> {
-        let parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
-        parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
-    }
-
-    /// Returns `true` if `select` accepts the tokens of some entry, floor or promise. O(keys).
-    pub(crate) fn holds_any(&self, select: impl Fn(TokenRange) -> bool) -> bool {
-        for (shard, part) in self.table.lock_parts(TokenRange::ALL) {
-            if shard.within(part).any(|(key, _)| select(TokenRange::single(key.token()))) {
-                return true;
-            }
-            if shard.range_floors(part).iter().any(|floor| select(floor.range)) {
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are
-    /// locked.
-    fn control_in(&self, epoch: Epoch) -> StoreResult<MutexGuard<'_, ControlRecords>> {
-        let control = self.control();
-        if self.epoch() == epoch { Ok(control) } else { Err(StoreRefusal::Epoch(self.epoch())) }
-    }
-
-    /// Removes discarded entries from the cache. Also records their timestamps, which compaction
-    /// must preserve so that the clock does not reuse a version after a restart.
-    fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
-        for (key, slot) in discarded {
-            control.add_discarded(slot.at.segment, slot.version.time);
-            self.cache().remove(&key);
         }
     }
 }

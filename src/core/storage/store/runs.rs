@@ -2,9 +2,10 @@
 //! early.
 //!
 //! A compaction copies the needed records of a *run* of adjacent closed segments into one new
-//! segment. The rest is *garbage*. Three kinds of record can be garbage:
+//! segment. The rest is *garbage*. These records can be garbage:
 //!
-//! - A *hidden* entry, which a later record has replaced or discarded. It is always garbage.
+//! - A *hidden* entry, which a later record has replaced or discarded. It is always garbage, and so
+//!   is an outdated [control record](super::control), such as an old topology.
 //! - A [*droppable*](super#floors-and-promises) entry: a tombstone or an expired value that repair
 //!   has released. It is garbage only if the segments before the run are *clean*, which means
 //!   without hidden entries. Otherwise a replay could bring back the value that it has replaced.

@@ -76,7 +76,6 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let mut hidden = 0;
     for RingMember { member, hue } in &members {
         let Some(node) = nodes.iter().find(|node| node.id == *member.name) else { continue };
-        // The node's place among the key's replicas, from 0.
         let rank = replicas.iter().position(|(name, _)| *name == node.id);
         if members.len() > MAX_CARDS && rank.is_none() {
             hidden += 1;

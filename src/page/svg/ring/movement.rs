@@ -1,10 +1,10 @@
 //! Draws a join or a removal: the keys that get a new primary on the ring, compared with
 //! `hash mod N`.
 //!
-//! Each of the two placements gets a [`Panel`] with three drawings:
-//! - The *dial* is the ring, with a dot for each key of a sample.
-//! - The *strip* illustrates why that many keys move.
-//! - The *flow* has a *card* for each node, and *ribbons* for the keys that move between them.
+//! The ring gets a [`Panel`], and so does `hash mod N` if it is comparable. A panel has:
+//! - A *dial*: the ring, with a dot for each key of a sample.
+//! - A *strip*, which illustrates why that many keys move.
+//! - A *flow*: a *card* for each node, and *ribbons* for the keys that move between them.
 //!
 //! All drawings count primaries, not copies. Copies would hide the difference: when a fourth node
 //! joins three that hold all keys, it gets three quarters of the keys under any placement.

@@ -43,20 +43,20 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
         return Ok(false);
     }
 
-    // `removal_of` is called only to check that the removal is valid.
-    let force = true;
+    // A running change that can no longer abort would wait for these nodes for ever.
     let is_past_abort = !world.topology.record().can_abort();
-    if needs_voters(world, nodes) {
-        removal_of(world, nodes, force)?;
-        check_survivors(world, nodes)?;
-        return Ok(true);
+    let needs_appointment = needs_voters(world, nodes);
+    if !is_past_abort && !needs_appointment {
+        return Ok(false);
     }
 
-    // A running change that can no longer abort would wait for these nodes for ever.
-    if is_past_abort {
-        removal_of(world, nodes, force)?;
+    // Check that the removal is valid before any remedy is applied.
+    let force = true;
+    removal_of(world, nodes, force)?;
+    if needs_appointment {
+        check_survivors(world, nodes)?;
     }
-    Ok(is_past_abort)
+    Ok(true)
 }
 
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
@@ -67,8 +67,8 @@ fn needs_voters(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
         return true;
     }
 
-    // A change that can no longer abort has lost its whole next ring. Only an appointment can take
-    // the cluster back to the old ring.
+    // The running change can no longer abort, but every member of the ring that it leads to is
+    // dead. Only an appointment can take the cluster back to the old ring.
     if world.topology.record().loses_next_ring(dead_nodes) {
         return true;
     }

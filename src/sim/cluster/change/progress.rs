@@ -19,7 +19,6 @@ impl ChangeLog {
     /// Returns the stage (if it is in one) and the percent done of the change in progress.
     pub fn progress(&self, world: &World) -> Option<(Option<Stage>, u8)> {
         let change = self.current()?;
-        // The leader's state machine for the change, unless the leader is down or has abandoned it.
         let machine = machine(world, change);
 
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.

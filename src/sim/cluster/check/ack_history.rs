@@ -254,8 +254,9 @@ impl AckedWrite {
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node
     /// that has lost it.
     ///
-    /// If every target has confirmed the write and keeps it, later replicas must have got it too.
-    /// Otherwise only the replicas count that confirmed it, and have been replicas ever since.
+    /// If every target has confirmed the write and keeps it, a ring change must have copied it to
+    /// each new replica, so all replicas count. Otherwise a replica counts only if it confirmed the
+    /// write, and has been a replica ever since.
     pub(in crate::cluster) fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
         let Holders { confirmed, targets, former_owners } = &*self.holders;
         let was_everywhere =
@@ -482,7 +483,7 @@ impl AckHistory {
 
     /// Notes that an operator has deleted all versions up to `before`.
     pub(in crate::cluster) fn on_cleared(&mut self, before: Version) {
-        // Every new topology names the last clear, and most name the same as before.
+        // This is called for every new topology, and most repeat the previous clear.
         let previous = self.cleared_before.unwrap_or(Version::ZERO);
         self.cleared_before = Some(before);
         if previous == before {
@@ -509,8 +510,8 @@ impl AckHistory {
         for (key, write) in self.acked() {
             let Some(gainers) = gainers(key) else { continue };
             for &node in gainers.as_slice() {
-                // The node may have confirmed the write when it was a replica earlier, and lost it
-                // in a power loss. It stays listed, because only losses of confirmed copies count.
+                // Keep a gainer that confirmed the write as a replica earlier, and then lost it in
+                // a power loss. Without its confirmation, `has_lost_majority` would skip that loss.
                 let has_lost_as_owner = write.holders.former_owners.contains(node)
                     && self.has_lost(node, key, write.version);
                 if !has_lost_as_owner {
@@ -542,8 +543,8 @@ impl AckHistory {
     /// Notes that `node` was removed with all its data. `remaining` has the newest version of each
     /// key on the other nodes.
     ///
-    /// Forgets the acknowledged writes that no other node has, and returns their keys. Skips the
-    /// writes that power losses had already destroyed.
+    /// Forgets the acknowledged writes that no other node has, and returns the keys to report as
+    /// lost. Skips the writes that power losses had already destroyed.
     pub(in crate::cluster) fn on_removed(
         &mut self,
         node: NodeId,

@@ -48,8 +48,7 @@ pub(in crate::cluster) fn after_power_loss(
     Some((store, promises, state.incarnation))
 }
 
-/// Returns true if a node's log is synced up to `end`: a file, and an offset in it. Returns false
-/// if there is no `end`.
+/// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
 pub(in crate::cluster) fn is_synced(
     world: &World,
     node: NodeId,

@@ -3,8 +3,8 @@
 //!
 //! The first two compare an operation with its [*bound*](super::rules::values): the newest version
 //! of its key that was acknowledged at a majority level before the operation began. A read must
-//! find at least its bound, and a write must get a version above it. Some faults excuse a failure
-//! to do so, and the [`AckHistory`] knows which data they have destroyed.
+//! find at least its bound. A write must get a version above its bound if the bound is from the
+//! future. Some faults excuse both, and the [`AckHistory`] knows which data they have destroyed.
 
 use kvsim_core::node::ClientAnswer;
 use kvsim_core::protocol::envelope::OperationId;

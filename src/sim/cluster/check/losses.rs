@@ -84,7 +84,7 @@ impl Checkers {
 
         // Find the keys whose newest acknowledged write is on no readable node. Map each to the
         // newest version that survives, if any.
-        let mut surviving = BTreeMap::new();
+        let mut missing_writes = BTreeMap::new();
         for key in keys {
             let Some(write) = self.acks.newest(&key) else { continue };
             let newest_copy =
@@ -95,23 +95,23 @@ impl Checkers {
             let has_purged = |node: &NodeId| knows_deleted(world, *node, &key, write.version);
             let is_purged = write.is_gone(now) && readable_nodes.iter().any(has_purged);
             if is_missing && !is_purged {
-                surviving.insert(key, newest_copy);
+                missing_writes.insert(key, newest_copy);
             }
         }
 
         // The unreadable nodes may still have those writes on disk. Recovering a disk is slow, so
         // do it only if a write is missing.
-        if surviving.is_empty() {
+        if missing_writes.is_empty() {
             return;
         }
         for node in unreadable_nodes {
             for (key, version) in self.versions_while_down(world, node) {
-                if let Some(newest_copy) = surviving.get_mut(&key) {
+                if let Some(newest_copy) = missing_writes.get_mut(&key) {
                     *newest_copy = (*newest_copy).max(Some(version));
                 }
             }
         }
-        self.acks.count_destroyed(&surviving, cause, now);
+        self.acks.count_destroyed(&missing_writes, cause, now);
     }
 
     /// Returns the version of each key on a running node. If a key may have been deleted and the

@@ -34,7 +34,6 @@ pub(in crate::cluster) struct ProcessNotes {
 }
 
 impl Checkers {
-    /// Passes one observation on to its handler. Observations that no check needs are ignored.
     #[inline(always)]
     pub fn observe(&mut self, world: &World, observation: Observation, has_held: HasHeld) {
         match observation {

@@ -32,7 +32,7 @@ impl CheckReport {
     ) {
         self.checked.push((check, count));
 
-        // List only the first violations in full. The next one also says how many others follow.
+        // List the first violations, and replace the rest with one entry: "and 7 more like this".
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
         if let Some(next) = violations.next() {

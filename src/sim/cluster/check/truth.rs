@@ -24,8 +24,8 @@ pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId)
     world.has_passed(network_sound_since, bound)
         && is_healthy_for(world, observer, bound)
         && is_healthy_for(world, node, bound)
-        // A node whose join has aborted keeps running until a leader ends that change. It is out of
-        // the ring and gets no gossip, so its view may be outdated.
+        // A node that is out of the ring keeps running while there is no leader to end its change.
+        // It gets no gossip, so its view may be outdated.
         && !is_removed(&world.topology, observer)
 }
 

@@ -6,18 +6,21 @@
 //! [`Recorder::observe`] turns the world's observations into events on a [`Tape`], which bounds
 //! their size by sampling. The *page* plays these events in a browser. They are:
 //!
-//! - Operations and their messages. The first [`TYPED_PER_COMMAND`] operations of a user's command
-//!   are *typed*, and recorded in full. Further ones are sampled, as are those of simulated clients
-//!   and of the *preload* that writes the clients' keys.
-//! - The [keys] of typed operations, which are *followed*: the recording has at least the last
-//!   version on each replica.
-//! - The [state] of the cluster. Its *shape* (ring, faults, node states) is recorded whenever it
-//!   changes. The nodes' *figures* (metrics) and views, the [logs] and a [sample] of the keys have
-//!   rate limits. A node is marked *uncounted* while its recorded figures are outdated.
+//! - Operations and their messages.
+//! - The versions of [keys] on each replica.
+//! - The *shape* of the cluster (ring, faults, node states), whenever it changes: see [state].
+//! - Details, within rate limits: the nodes' *figures* (metrics) and views, their [logs], and a
+//!   [sample] of the keys.
 //! - *Marks*, which flag a point on the page's timeline, such as a fault or a stale read.
 //!
-//! The page shows typed operations in slow motion. So each command starts with a small allowance of
-//! changes that bypass the rate limits, which its first untyped operation cancels.
+//! # Typed operations
+//! A `put apple red` at the prompt deserves every detail, but a `load` of a million keys does not.
+//! So the first [`TYPED_PER_COMMAND`] operations of a user's command count as *typed*. They are
+//! recorded in full, and their keys are *followed* from then on. All other operations are sampled.
+//!
+//! The page shows typed operations in slow motion, so their details must not wait for a rate limit.
+//! Each command therefore has a small *allowance* of changes that are recorded at once. The first
+//! operation that is not typed cancels the allowance.
 
 mod caches;
 mod held;
@@ -81,8 +84,8 @@ pub(in crate::cluster) struct Recorder {
     command_operations: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
-    /// The open operations of simulated clients and preloads, which `on_end` does not count. A
-    /// client counts a request itself, after its last attempt.
+    /// The running operations of simulated clients, and of the *preload* that writes their keys
+    /// before a run. `on_end` does not count these.
     background_operations: BTreeSet<u64>,
     typed_keys: TypedKeys,
     held_versions: HeldVersions,
@@ -147,14 +150,15 @@ impl Recorder {
         self.tape.count(world.now, activity);
     }
 
-    /// Records an observation. `acks` has the anomalies that the checkers have found so far.
+    /// Records an observation. `checker` has the anomalies that were found so far.
     // Test campaigns do not record, and are some percent slower with this code inside their loop.
     #[inline(never)]
-    pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
+    pub fn observe(&mut self, world: &World, observation: Observation, checker: &AckHistory) {
         match observation {
-            // The changes of a command are recorded before time moves on.
-            Observation::Stepping if self.is_shape_outdated => self.record_state(world, false),
-            Observation::Stepped => self.record_state(world, false),
+            // The event loop. A command may have changed the shape between two steps, which must be
+            // recorded before time moves on.
+            Observation::Stepping if self.is_shape_outdated => self.record_state(world),
+            Observation::Stepped => self.record_state(world),
             Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
             Observation::Playing(&SimEvent::Timer { node, generation }) => {
                 let is_current = world.hosts.same_process(node, generation).is_some();
@@ -165,6 +169,7 @@ impl Recorder {
                 self.after_agent(world);
             }
 
+            // Messages, and what the nodes do about them.
             Observation::Sent { envelope, number } => self.on_send(world, envelope, number),
             Observation::Lost { envelope, number, cause } => {
                 let fate = if cause == LossCause::Cut { "cut" } else { "dropped" };
@@ -178,7 +183,7 @@ impl Recorder {
             }
             Observation::Received(node) => {
                 if let Some(write) = self.pending_write.take() {
-                    self.count_write(world, node);
+                    self.record_figures_after_write(world, node);
                     self.after_request(world, node, write);
                 }
                 self.after_agent(world);
@@ -189,7 +194,7 @@ impl Recorder {
             }
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
-            // A simulated client counts its own requests.
+            // Client requests. A simulated client counts its refused requests itself.
             Observation::Refused(_) if !self.is_client_turn => {
                 self.count_request(world, OpStatus::Failed)
             }
@@ -201,11 +206,12 @@ impl Recorder {
             Observation::Answered { id, client, answer } => {
                 self.on_end(world, id, answer);
                 self.mark_stale_or_failed(world, id, &client.request.key, answer);
-                self.mark_hidden_writes(world, id, acks);
-                self.count_anomalies(world, acks);
+                self.mark_hidden_writes(world, id, checker);
+                self.count_anomalies(world, checker);
                 self.sampler.on_answer(world, client, OpStatus::from_result(answer));
             }
 
+            // Changes to the shape.
             Observation::Created(member) => {
                 self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring")
             }
@@ -214,22 +220,22 @@ impl Recorder {
             }
             Observation::Crashed { node, crash: Crash::PowerLoss } => {
                 self.sampler.has_lost_power = true;
-                self.state.mark_uncounted(world, &mut self.tape, node);
+                self.state.note_figures_outdated(world, &mut self.tape, node);
                 self.mark_node(world, node, MarkKind::Fault, "loses power");
             }
             Observation::Crashed { node, .. } => {
-                self.state.mark_uncounted(world, &mut self.tape, node);
+                self.state.note_figures_outdated(world, &mut self.tape, node);
                 self.mark_node(world, node, MarkKind::Fault, "is killed");
             }
             Observation::Restarted { node, .. } => {
                 self.sampler.on_restart(world, node);
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, MarkKind::Heal, "restarts");
-                self.count_anomalies(world, acks);
+                self.count_anomalies(world, checker);
             }
             Observation::Moved { tracker, report } => {
                 self.on_moved(world, tracker, report);
-                self.count_anomalies(world, acks);
+                self.count_anomalies(world, checker);
             }
             Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
                 self.sampler.reset_from(world);
@@ -252,11 +258,11 @@ impl Recorder {
     fn before_receiving(&mut self, world: &World, envelope: &Envelope) {
         self.pending_write = self.before_request(world, envelope);
 
-        // Once the command's allowance is gone, most puts get no pending write, so `count_write`
-        // never sees them. They still outdate the receiver's figures.
+        // Without an allowance, most puts leave `pending_write` empty, so nothing is recorded after
+        // them. Tell the page now that the receiver's figures are outdated.
         let is_put = matches!(envelope.body, Body::Request(Request::Put { .. }));
-        if is_put && self.logs.commits_left == 0 {
-            self.state.mark_uncounted(world, &mut self.tape, envelope.to);
+        if is_put && self.logs.allowance == 0 {
+            self.state.note_figures_outdated(world, &mut self.tape, envelope.to);
         }
 
         self.active_agent = match envelope.body {
@@ -314,15 +320,18 @@ impl Recorder {
 
     /// Records the figures after `node` has handled a write: at once while the command has
     /// allowance left, and otherwise when the rate limit permits.
-    fn count_write(&mut self, world: &World, node: NodeId) {
+    fn record_figures_after_write(&mut self, world: &World, node: NodeId) {
         self.state.figures_limit.has_changed = true;
-        self.state.record_figures(world, &mut self.tape, self.logs.commits_left > 0);
-        // If the flag is still set, the rate limit has held the figures back.
-        if self.state.figures_limit.has_changed {
-            self.state.mark_uncounted(world, &mut self.tape, node);
+        let is_forced = self.logs.allowance > 0;
+        self.state.record_figures(world, &mut self.tape, is_forced);
+
+        let is_held_back = self.state.figures_limit.has_changed;
+        if is_held_back {
+            self.state.note_figures_outdated(world, &mut self.tape, node);
         }
     }
 
+    /// Queues a mark such as `node1 is killed`.
     fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
         self.is_shape_outdated = true;
         self.pending_marks.push(mark(kind, format!("{} {what}", world.hosts.name(node))));
@@ -331,9 +340,11 @@ impl Recorder {
     /// Records all that the last command has changed, and resets the limits for the next one.
     pub fn between_commands(&mut self, world: &World) {
         self.command_operations = 0;
-        self.logs.commits_left = COMMITS_PER_COMMAND;
+        self.logs.allowance = ALLOWANCE_PER_COMMAND;
         self.record_untyped_writes(world);
-        self.record_state(world, true);
+        self.record_shape(world);
+        let is_forced = true;
+        self.record_details(world, is_forced);
     }
 
     /// Adds a text for the page to show, such as a command or its output.
@@ -350,19 +361,26 @@ impl Recorder {
         }
     }
 
-    /// Records the changes of state, and then the waiting marks. `is_forced` bypasses the rate
-    /// limits.
-    fn record_state(&mut self, world: &World, is_forced: bool) {
+    /// Records the changes of state, and then the pending marks.
+    fn record_state(&mut self, world: &World) {
+        self.record_shape(world);
+        // A mark follows the state that it describes, so that state must not wait for the rate
+        // limits.
+        let is_forced = !self.pending_marks.is_empty();
+        self.record_details(world, is_forced);
+    }
+
+    fn record_shape(&mut self, world: &World) {
         if std::mem::take(&mut self.is_shape_outdated) {
             self.state.record_shape(world, &mut self.tape);
             // A restart, a failed write and the removal of a node take versions away without a
             // request.
             self.record_all_replaced(world);
         }
+    }
 
-        // A mark follows the state that it describes, so that state must not wait for the rate
-        // limit.
-        let is_forced = is_forced || !self.pending_marks.is_empty();
+    /// Records the details, and then the pending marks. `is_forced` bypasses the rate limits.
+    fn record_details(&mut self, world: &World, is_forced: bool) {
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
         self.sampler.record(world, &mut self.tape, is_forced);
@@ -371,7 +389,8 @@ impl Recorder {
         }
     }
 
-    /// Records that `node` has kept a hint for `target`, or with `end` that the hint has ended.
+    /// Records a hint that `node` has for `target`. `end` says how the hint has ended, or is `None`
+    /// if the node keeps it.
     fn on_hint(
         &mut self,
         world: &World,
@@ -382,7 +401,7 @@ impl Recorder {
     ) {
         self.state.figures_limit.has_changed = true;
         if !self.follows(key) {
-            self.state.mark_uncounted(world, &mut self.tape, node);
+            self.state.note_figures_outdated(world, &mut self.tape, node);
             return;
         }
 
@@ -471,7 +490,8 @@ impl Recorder {
         let request = &client.request;
         let key = &request.key;
 
-        // A preload is not counted, because its burst would dwarf the run on the timeline.
+        // Background operations are not counted when they end. A simulated client counts a request
+        // itself, after its last attempt. A preload's burst would dwarf the run on the timeline.
         let is_background = self.is_client_turn || world.clients.preload.contains(&op);
         if is_background {
             self.background_operations.insert(op);
@@ -485,7 +505,7 @@ impl Recorder {
         if is_typed {
             self.follow(world, key, replicas);
         } else {
-            self.logs.commits_left = 0;
+            self.logs.allowance = 0;
         }
 
         let node = world.hosts.shared_name(client.coordinator);
@@ -581,15 +601,16 @@ impl Recorder {
         }
     }
 
-    /// Marks the lost write or the conflict that the acknowledgement of `op` has caused.
+    /// Marks `op` if its acknowledgement has revealed a lost write or a conflict. In both, one
+    /// write (the winner) hides another (the loser).
     fn mark_hidden_writes(
         &mut self,
         world: &World,
         OperationId(op): OperationId,
-        acks: &AckHistory,
+        checker: &AckHistory,
     ) {
         // `count_anomalies` runs after this, so a count above the recorded one means a new anomaly.
-        let log = &acks.anomalies;
+        let log = &checker.anomalies;
         let (writes, sample, what, why) = if log.lost_to_skew.count > self.anomalies.lost_to_skew {
             (&log.lost_to_skew, Sample::Lost, "lost write of", "a clock is wrong")
         } else if log.conflicts.count > self.anomalies.conflicts {
@@ -610,8 +631,8 @@ impl Recorder {
     }
 
     /// Adds the anomalies since the last call to the counts.
-    fn count_anomalies(&mut self, world: &World, acks: &AckHistory) {
-        let counts = acks.anomalies.counts();
+    fn count_anomalies(&mut self, world: &World, checker: &AckHistory) {
+        let counts = checker.anomalies.counts();
         let before = std::mem::replace(&mut self.anomalies, counts);
         if counts != before {
             let activity = Activity {
@@ -624,8 +645,8 @@ impl Recorder {
         }
     }
 
-    /// Marks `op`, and offers the `involved` operations to `sample`, so that the page can show
-    /// their messages.
+    /// Adds a mark to the events of `op`. If `sample` accepts the mark, the tape also keeps the
+    /// `involved` operations, so that the page can show their messages.
     fn mark_operation(
         &mut self,
         world: &World,
@@ -635,9 +656,9 @@ impl Recorder {
         involved: &[Involved],
         describe: impl FnOnce() -> String,
     ) {
+        // The rank is `None` if the sample declines. A typed operation is shown anyway, so it still
+        // gets its mark.
         let rank = self.tape.draw(sample);
-        // A typed operation is shown anyway, so it gets its mark even if the sample does not take
-        // it.
         let is_shown = rank.is_some() || self.tape.is_typed(op);
         if !is_shown || !self.tape.has_operation(op) {
             return;
@@ -676,6 +697,7 @@ impl Recorder {
         });
     }
 
+    /// Notes that the user has run `op` with `explain`.
     pub fn on_explained(&mut self, OperationId(op): OperationId) {
         self.tape.explain_operation(op);
     }
@@ -719,8 +741,8 @@ fn operation_of(envelope: &Envelope) -> Option<u64> {
 /// The number of operations of one command that count as typed. The further ones of a `load` or a
 /// long `mput` are sampled like those of simulated clients.
 const TYPED_PER_COMMAND: u32 = 16;
-/// Enough for the typed operations of a command, on three replicas.
-const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
+/// One change on each of three replicas, for every typed operation.
+const ALLOWANCE_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
 const MAX_NARRATION: usize = 10_000;
 
 #[cfg(test)]

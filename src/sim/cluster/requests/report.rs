@@ -76,8 +76,8 @@ pub(super) fn read_report(
     }
 
     let value = entry.and_then(|entry| entry.visible(world.now_at(node))).cloned();
-    // Report where the first replica to reply found the value. That is unknown if the get was rerun
-    // through Paxos (`is_update`), because its value then comes from a later read.
+    // The replica that sent the value comes first in `acks`. Report where it found the value,
+    // unless the get was outvoted (`is_update`), because its value then comes from a later read.
     let source = match acks.as_slice().first() {
         Some(&sender) if value.is_some() && !answer.is_update => client.source_at(sender),
         _ => None,

@@ -22,7 +22,6 @@ pub(crate) struct PendingClients {
     /// The operations whose client has no reply yet.
     pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
     pub(crate) counts: OperationCounts,
-    /// The id of the next operation.
     pub(crate) next_operation: u64,
     /// The ids of the puts that wrote the initial keys of the latest simulated clients.
     pub(crate) preload: Range<u64>,

@@ -266,8 +266,8 @@ impl World {
         notes
     }
 
-    /// Fsyncs the files on the real machine that runs the simulator. The simulated disks do not
-    /// count this as an fsync.
+    /// Fsyncs the files on the real machine that runs the simulator, unless the policy is `never`.
+    /// The simulated disks do not count this as an fsync.
     pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
         if self.config.sync == SyncPolicy::Never {
             return Ok(());

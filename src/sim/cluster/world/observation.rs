@@ -18,7 +18,7 @@
 //! ```
 //!
 //! A *host* is a simulated machine with its disk, and a *process* is one run of a node on it. A new
-//! node is observed as `HostAdded`, `ProcessStarted`, then `Created`. A *change* is a task that the
+//! node is observed as `HostAdded`, `ProcessStarted`, then `Created`. A *change* is work that the
 //! leader runs, such as a join, a removal or a repair.
 
 use kvsim_core::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};

@@ -132,30 +132,18 @@ impl Ownership {
         let successes = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_write_end =
             successes().filter(|op| op.action.is_write()).map(|write| write.end).min();
-        let may_have_begun_empty = initial.contains(&None);
 
         // Returns true if `value`, which `operation` found, is not foreign.
         let is_known = |operation: &RecordedOp, value: Option<Value>| {
             if written_values.contains(&value) {
                 return true;
             }
-            if let Some(bytes) = &value {
-                // An increment with an unknown sum may have written any number.
-                return initial.contains(&value)
-                    || (has_unknown_sum && parse_integer(bytes).is_some());
-            }
-
-            // The operation found no value, and the session never deleted the key. A guest blames
-            // another program, unless the key began empty and no write was acknowledged yet.
-            if matches!(self, Ownership::Guest(_)) {
-                let is_before_writes = first_write_end.is_none_or(|end| operation.start < end);
-                return may_have_begun_empty && is_before_writes;
-            }
-            // Any other session blames an outside cause, such as an earlier session's TTL, only if
-            // the key is known to have begun with a value. Otherwise the key stays in the history,
-            // so that the checker can report a lost write.
-            let began_with_write = initial.is_empty();
-            began_with_write || may_have_begun_empty
+            let Some(bytes) = &value else {
+                let follows_write = first_write_end.is_some_and(|end| operation.start >= end);
+                return !self.is_foreign_delete(initial, follows_write);
+            };
+            // An increment with an unknown sum may have written any number.
+            initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some())
         };
 
         for operation in successes() {
@@ -168,6 +156,22 @@ impl Ownership {
             }
         }
         false
+    }
+
+    /// Decides whom to blame when an operation finds no value, although the session never deleted
+    /// the key. Returns true to blame an outside cause. Returns false to keep the key in the
+    /// history, so that the checker can report a lost write if there was one.
+    ///
+    /// The operation `follows_write` if it began after one of the session's writes had succeeded.
+    fn is_foreign_delete(&self, initial: &BTreeSet<Option<Value>>, follows_write: bool) -> bool {
+        let may_have_begun_empty = initial.contains(&None);
+        match self {
+            // Another program may delete the key at any time.
+            Ownership::Guest(_) => follows_write || !may_have_begun_empty,
+            // The key is known to have begun with a value, to which an earlier session may have
+            // given a TTL.
+            _ => !initial.is_empty() && !may_have_begun_empty,
+        }
     }
 }
 

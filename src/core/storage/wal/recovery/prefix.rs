@@ -1,8 +1,8 @@
 //! `--recover prefix`: keeps the WAL up to the corruption, and records that the rest was lost.
 //!
-//! 1. [`set_aside`] creates a marker file. It then copies the corrupt segment and renames the later
-//!    ones to `NAME.damaged-N`, so no data is deleted.
-//! 2. The caller truncates the corrupt segment.
+//! 1. [`set_aside`] creates a marker file. It then saves the corrupt segment and the later ones as
+//!    `NAME.damaged-N`, so no data is deleted.
+//! 2. The caller truncates the corrupt segment to its valid prefix, if it has one.
 //! 3. [`log_loss`] appends the loss to the WAL.
 //! 4. [`remove_markers`] removes the marker.
 //!

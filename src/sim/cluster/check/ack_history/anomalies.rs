@@ -19,8 +19,8 @@
 //!              (A's clock is ahead)           (lost, hidden by A)           (stale)
 //! ```
 //!
-//! **Stale read.** A read misses a write that was acknowledged before the read began, even a lost
-//! one.
+//! **Stale read.** A read misses its *due* write: the key's last acknowledged write when the read
+//! began. A lost write is due too, like B above.
 //!
 //! [`crate::history`] finds the last two on any store, but only where the replies prove them.
 //! `tests/integration/cli/anomalies.rs` compares the two on random sessions.
@@ -28,7 +28,7 @@
 //! # Order of calls
 //! - A write: `start_write`, then `on_stored` if it is acknowledged, or `on_indeterminate`.
 //!   `on_stored` finds conflicts and losses to clock skew.
-//! - A read: `start_read` notes the write that it should return, and `end_read` compares.
+//! - A read: `start_read` notes its due write, and `end_read` compares.
 //! - After a power loss, a disk fault or a forced removal: `count_destroyed`.
 //! - After an [update](super#terms) that has stored an old value again: `on_rewritten`.
 //!
@@ -132,23 +132,29 @@ impl AckHistory {
         // replace.
         self.detect_conflict(key, &write, &start);
 
-        // This write is lost if an earlier one hides it, unless that earlier write was destroyed.
-        let winner = start.hiding_write(write.version, replica_version);
-        match winner {
-            Some(winner) if !self.anomalies.was_destroyed(key, winner.version) => {
-                self.anomalies.lost_to_skew.push(key, &write.summary(), winner)
-            }
-            _ => self.note_if_overwritten(key, &write),
+        if let Some(winner) = start.hiding_write(write.version, replica_version) {
+            self.on_hidden(key, write, winner);
+            return true;
+        }
+        self.note_if_overwritten(key, &write);
+        self.acknowledged(key, write);
+        false
+    }
+
+    /// Notes an acknowledged `write` that is hidden by `winner`, an earlier but newer write.
+    fn on_hidden(&mut self, key: &Key, write: AckedWrite, winner: &TimedWrite) {
+        // A destroyed write hides nothing, so then there is no loss to count.
+        if self.anomalies.was_destroyed(key, winner.version) {
+            self.note_if_overwritten(key, &write);
+        } else {
+            self.anomalies.lost_to_skew.push(key, &write.summary(), winner);
         }
 
-        // A hidden write is still the key's last write, so a read that misses it is stale.
-        let last_write = winner.map(|winner| DueWrite::new(&write, winner.version));
-        // Enter the write in the history first, because that may remove the key from `last_writes`.
+        // `write` is still the key's last write, so it is due for later reads. Insert it last,
+        // because `acknowledged` may remove the key from `last_writes`.
+        let due = DueWrite::new(&write, winner.version);
         self.acknowledged(key, write);
-        if let Some(due) = last_write {
-            self.anomalies.last_writes.insert(key.clone(), due);
-        }
-        winner.is_some()
+        self.anomalies.last_writes.insert(key.clone(), due);
     }
 
     /// Notes `write` as overwritten if a newer version is acknowledged already.
@@ -235,36 +241,44 @@ impl AckHistory {
         began: Time,
     ) -> Option<DueWrite> {
         let due = self.anomalies.reads.remove(&id)?;
-        let write = &due.write;
-
-        // The read is fresh if it has found the due write or a later one. An update may store an
-        // old value again under a new version, so compare the entry's id instead: the version of
-        // the write that the value came from.
-        if let Some(origin) = found.map(Entry::id)
-            && (origin == write.version || origin > due.newest_version)
-        {
-            return None;
-        }
-
-        // The read is also fresh if it has found an equal value, if a later delete may explain
-        // why it has found nothing, or if a clear has deleted the due write.
-        let now = world.latest_clock();
-        let may_be_deleted = found.is_none() && self.may_be_deleted_since(key, write.version, now);
-        if due.matches(found, now) || may_be_deleted || self.is_cleared(write.version) {
+        if self.is_fresh(key, found, &due, world.latest_clock()) {
             return None;
         }
 
         let log = &mut self.anomalies;
         log.stale_reads += 1;
-        log.max_staleness = log.max_staleness.max(Some(began.since(write.acknowledged)));
+        log.max_staleness = log.max_staleness.max(Some(began.since(due.write.acknowledged)));
         Some(due)
+    }
+
+    /// Returns true if a read that has `found` this entry has not missed its `due` write.
+    fn is_fresh(&self, key: &Key, found: Option<&Entry>, due: &DueWrite, now: Time) -> bool {
+        let due_version = due.write.version;
+
+        // The read has found the due write or a later one. Compare the entry's id, because an
+        // update may have stored the value again under a newer version.
+        if let Some(id) = found.map(Entry::id)
+            && (id == due_version || id > due.newest_version)
+        {
+            return true;
+        }
+
+        // The read has found nothing, and a later delete or an expiry may explain that.
+        if found.is_none() && self.may_be_deleted_since(key, due_version, now) {
+            return true;
+        }
+
+        // The read has found an equal value, or a clear has deleted the due write.
+        due.matches(found, now) || self.is_cleared(due_version)
     }
 }
 
 /// Destroyed writes.
 impl AckHistory {
-    /// Notes that an update has stored an old value again, as `entry`. If the value is from version
-    /// 1 and `entry` has version 3, an acknowledged write with version 2 is lost.
+    /// Notes that an update has stored an old value again, as `entry`.
+    ///
+    /// Suppose that write 2 is acknowledged, but the update reads write 1, and stores that value
+    /// under version 3. Then `entry` has id 1 and version 3, and write 2 is destroyed.
     pub(in crate::cluster) fn on_rewritten(&mut self, key: &Key, entry: &Entry, now: Time) {
         let Some(due) = self.last_write(key) else { return };
         let skips_write = entry.id() < due.newest_version && due.newest_version < entry.version;
@@ -295,7 +309,8 @@ impl AckHistory {
                 hashes.insert(newest.version, newest.hash());
             }
 
-            // Walk back from the key's newest write, and count the writes until one is kept.
+            // `hashes` now has the key's acknowledged writes. Walk back from the newest, and count
+            // each as lost until one is kept.
             for (&version, hash) in hashes.iter().rev() {
                 // A write is kept if the survivor has replaced it, or has the same value. Without a
                 // survivor, it is kept only if the key may have been deleted anyway.
@@ -425,7 +440,7 @@ struct OverwrittenWrite {
 /// The hash of a write's value, or `None` for a delete.
 type ValueHash = Option<u64>;
 
-/// The writes of one key.
+/// The acknowledged writes of one key, each with the hash of its value.
 type HashesByVersion = BTreeMap<Version, ValueHash>;
 
 /// The last acknowledged write of a key, which a read must not miss.

@@ -17,7 +17,7 @@ use super::{is_majority, shown, shown_version};
 pub(crate) struct ValueChecker {
     /// The newest settled version of each key.
     settled: KeyMap<Version>,
-    /// The bound of each running operation, by its id.
+    /// The bounds of the running operations that have one, by operation id.
     bounds: BTreeMap<u64, Version>,
     /// The versions of failed puts. No replica may hold them (KV-6).
     pub failed: BTreeSet<Version>,

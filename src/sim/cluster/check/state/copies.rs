@@ -4,8 +4,8 @@
 //!
 //! A *copy* is one node's entry for one key, and a key's *replicas* are the nodes that should have
 //! one. The codes name the invariants of `kvsim guide testing`. The [`AckHistory`] knows each key's
-//! newest acknowledged write, the replicas that *confirmed* it to the coordinator, and what power
-//! losses have taken from them.
+//! newest acknowledged write, and the replicas that *confirmed* it to the coordinator. The write is
+//! *destroyed*, and may be missing, once power losses have taken it from all of them.
 //!
 //! The check has two passes. The first reads every copy on every readable node, checks that it may
 //! exist at all, and counts it in a [`CopyCensus`]. The second compares the census with each
@@ -288,7 +288,8 @@ impl<'a> CopyCensus<'a> {
     }
 
     /// MOVE-6: checks that enough replicas hold a write. That means all of them if every replica
-    /// confirmed it, and otherwise as many as confirmed it and are still replicas.
+    /// confirmed it, and otherwise as many as confirmed it and have been replicas ever since. A
+    /// replica that has lost the write in a power loss is excused.
     fn check_count(&self, counted: CountedWrite<'_>) -> Option<Violation> {
         let CountedWrite { key, write, up_to_date, .. } = counted;
         let replicas = self.world.topology.replicas(key.token());
@@ -351,23 +352,26 @@ impl<'a> CopyCensus<'a> {
         entry.visible(self.world.now).is_some()
     }
 
-    /// Returns true if `node` has a harmless copy from before the delete `version`: the node has a
-    /// reason to lack the delete, and some replica has purged that delete and keeps a floor in its
-    /// place. The floor hides the old copy from every read that asks both nodes, and refuses it if
-    /// `node` hands it over.
+    /// Returns true if `node`'s copy from before the delete `version` is harmless, because a
+    /// replica's floor stands for that delete. The floor hides the copy from every read that asks
+    /// both nodes, and refuses the copy if `node` hands it over.
     fn is_hidden_by_floor(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        // There are three reasons to lack the delete:
-        // - A former owner never got it. The node discarded its old copy, but the copy reappears if
-        //   corruption destroys the WAL record of that discard.
-        // - A new owner never got it either, and accepts an old put until the first page of copied
-        //   data brings the floor.
-        // - The node lost it in a power loss.
-        let is_former_owner = !self.world.topology.is_replica(node, key.token());
-        let may_lack_delete = is_former_owner
-            || self.world.hosts.is_new_owner(node, key)
-            || self.acks.has_lost(node, key, version);
-        may_lack_delete
+        self.may_lack_delete(node, key, version)
             && self.readable_replicas(key).any(|replica| self.has_floor(replica, key, version))
+    }
+
+    /// Returns true if `node` has one of three valid reasons to lack the delete `version`:
+    ///
+    /// - It is a former owner, and never got the delete. It discarded its old copy, but the copy
+    ///   reappears if corruption destroys the WAL record of that discard.
+    /// - It is a new owner, and never got the delete. It accepts an old put until the first page of
+    ///   copied data brings the floor.
+    /// - It lost the delete in a power loss.
+    fn may_lack_delete(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let is_former_owner = !self.world.topology.is_replica(node, key.token());
+        is_former_owner
+            || self.world.hosts.is_new_owner(node, key)
+            || self.acks.has_lost(node, key, version)
     }
 
     /// Returns true if `node` has no entry of `key`, and a floor at or above `version`.
@@ -405,8 +409,9 @@ impl<'a> CopyCensus<'a> {
         Some(Violation::new(Invariant::Rep2, subject, found, "the same version on all"))
     }
 
-    /// Checks that the replicas serving reads during a ring change have an acknowledged write
-    /// (MOVE-1 to MOVE-3).
+    /// Checks that an acknowledged write stays readable while its key moves from its `old` owners
+    /// to its `new` ones. Reads ask the new owners from `ReadBoth` on, and the old owners until
+    /// `Retiring` begins.
     fn check_move(
         &self,
         key: &Key,
@@ -414,18 +419,19 @@ impl<'a> CopyCensus<'a> {
         stage: Stage,
         next_ring: &Ring,
     ) -> Option<Violation> {
+        // Skip a write that was recovered from disk, because its epoch and level are unknown.
         let (epoch, level) = write.guarantee?;
         let version = write.version;
         let old = self.world.topology.ring().owners(key.token());
         let new = next_ring.owners(key.token());
 
-        // Each stage of the change takes one epoch. This is `None` for a write from before the
-        // change.
-        let epochs_into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
+        // Each stage takes one epoch, so the write's epoch tells in which stage it was made.
+        let first_epoch = self.world.topology.first_epoch();
+        let is_from_change = epoch >= first_epoch;
+        let needs_both_rings = is_from_change && epoch.0 - first_epoch.0 < Stage::Retiring as u64;
 
-        // MOVE-1: in the stages before `Retiring`, both the old and the new owners must confirm a
-        // write.
-        if epochs_into_change.is_some_and(|epochs| epochs < Stage::Retiring as u64) {
+        // MOVE-1: both the old and the new owners must confirm a write made before `Retiring`.
+        if needs_both_rings {
             for (ring, owners) in [("old", old), ("new", new)] {
                 if let Some((holders, required)) = missing_confirmations(write, level, owners) {
                     let subject = format!("version {version} of {} was acknowledged", shown(key));
@@ -435,16 +441,16 @@ impl<'a> CopyCensus<'a> {
             }
         }
 
-        // The remaining checks require a quorum of copies, which a write below a quorum may never
-        // have had.
-        let is_below_quorum = needed(level, old) < needed(Level::Quorum, old);
-        if is_below_quorum || missing_confirmations(write, Level::Quorum, old).is_some() {
+        // The other two checks expect a quorum of copies, so they skip a write that never had one.
+        let had_quorum = needed(level, old) >= needed(Level::Quorum, old)
+            && missing_confirmations(write, Level::Quorum, old).is_none();
+        if !had_quorum {
             return None;
         }
 
         // MOVE-2: a quorum of the new owners must have the write before reads ask them. For a write
         // made during the change, the copies that its own level asked for are enough too.
-        let due_level = if epochs_into_change.is_some() { level } else { Level::Quorum };
+        let due_level = if is_from_change { level } else { Level::Quorum };
         if stage >= Stage::ReadBoth
             && self.missing_copies(key, version, Level::Quorum, new).is_some()
             && let Some((holders, required)) = self.missing_copies(key, version, due_level, new)

@@ -1,25 +1,29 @@
 //! Records which version of a key each node holds, so that the web page can draw the replicas.
 //!
-//! A `store` event says that a node holds a version. It lasts until the node's next `store` event
-//! for the key, or until a `replaced` event [*ends*](super::held) it.
+//! A `store` event says that a node holds a version, and gives a cause, such as `copy` or
+//! `restart`. The cause `earlier` means that the node got the version some time before the event.
+//! The page shows the version until the node's next `store` event for the key, or until a
+//! [`replaced`](super::held) event *ends* it.
 //!
-//! An operation is *typed* if it is among the first few that a user's command starts. Its key is
-//! then *followed*: the key's `store` events are kept in [`TypedKeys`] instead of being sampled.
-//! The writes of untyped operations, such as those of `load` or simulated clients, are too many for
-//! that. Of these, only the last write per followed key and node is sure to be recorded.
+//! There are too many writes to record them all, so a `store` event goes to one of two places:
+//!
+//! - [`TypedKeys`] has the events of the *followed* keys. A key is followed once a *typed*
+//!   operation uses it: one of the first few operations that a user's command starts.
+//! - The [tape](super::tape) has the events of the *untyped* operations, such as those of `load` or
+//!   simulated clients. It keeps only a sample of these operations.
+//!
+//! If untyped operations write a followed key, the last write on each node is also added to
+//! [`TypedKeys`], at the end of the command.
 //!
 //! The recorder learns of a change in two calls: [`Recorder::before_request`] notes what a request
 //! may change, and [`Recorder::after_request`] looks at what the node holds afterwards.
-//!
-//! Each `store` event has a cause, such as `copy` or `restart`. The cause `earlier` says that the
-//! node got the version before the event was recorded.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use kvsim_core::protocol::envelope::{Body, Envelope};
 use kvsim_core::protocol::message::Request;
 use kvsim_core::protocol::transaction;
-use kvsim_core::types::{ByToken, Entry, Key, NodeId, Transaction, Value, escape};
+use kvsim_core::types::{ByToken, Entry, Key, NodeId, Transaction, Value, Version, escape};
 
 use super::held::{HeldVersion, Place};
 use super::tape::GroupId;
@@ -37,8 +41,7 @@ pub(super) struct TypedKeys {
     lookup: HashSet<Key, ByToken<0>>,
     /// The last [`MAX_EVENTS`] `store` and `replaced` events of followed keys.
     pub(super) events: VecDeque<TimedEvent>,
-    /// The last writes of `load` and of simulated clients to these keys. They are recorded at the
-    /// end of the command.
+    /// The last untyped write to each followed key on each node, until the end of the command.
     unrecorded: BTreeMap<(NodeId, Key), Entry>,
 }
 
@@ -68,6 +71,15 @@ pub(in crate::cluster) enum PendingWrite {
     Removal(&'static str),
 }
 
+/// Whether [`TypedKeys::events`] shows what a node holds for a key.
+enum StoreEvent {
+    UpToDate,
+    /// The version was recorded, but its event may have been dropped to make room.
+    Dropped,
+    /// The node's version has changed since the last event, or never had one.
+    Missing,
+}
+
 impl Recorder {
     /// Follows a key from now on, and records what its replicas hold.
     pub fn follow(&mut self, world: &World, key: &Key, replicas: &[NodeId]) {
@@ -83,17 +95,16 @@ impl Recorder {
             // The node's version may have an old event, which will soon be dropped. If the node is
             // up, forget that event, so that `record_key` records the version again.
             let first_recent = self.typed_keys.start_of_last(MAX_EVENTS / 2);
-            if let Some((Some(_version), sequence)) = self.held_versions.typed(node, key)
-                && sequence < first_recent
-                && world.hosts.store(node).is_some()
-            {
+            let is_old = self.last_store(node, key).is_some_and(|sequence| sequence < first_recent);
+            if is_old && world.hosts.store(node).is_some() {
                 self.held_versions.remove_typed(node, key);
             }
             self.record_key(world, node, key, None, "earlier");
         }
     }
 
-    /// Follows the keys of a typed commit. If there are too many, written keys take priority.
+    /// Follows the keys of a transaction that the user commits, and records the commit. If there
+    /// are too many keys, the written ones take priority.
     pub fn follow_commit(&mut self, world: &World, op: u64, transaction: &Transaction) {
         let mut keys: Vec<_> = transaction.keys().into_iter().collect();
         keys.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));
@@ -106,7 +117,7 @@ impl Recorder {
         let mut first_store = self.tape.sequence;
         for key in &keys {
             for (node, _) in world.hosts.processes() {
-                if let Some((Some(_version), sequence)) = self.held_versions.typed(node, key) {
+                if let Some(sequence) = self.last_store(node, key) {
                     first_store = first_store.min(sequence);
                 }
             }
@@ -120,7 +131,8 @@ impl Recorder {
         });
     }
 
-    /// Follows the transaction record `key` that `op` creates, if `op` is a typed commit.
+    /// If `op` is a typed commit, follows its *record*: the hidden `key` that says whether the
+    /// transaction has committed.
     pub fn follow_record(&mut self, world: &World, op: u64, key: &Key) {
         if self.tape.is_typed(op) && !self.follows(key) {
             let record = self.follow_on_ring(world, key);
@@ -145,6 +157,15 @@ impl Recorder {
         self.follows(key) || self.held_versions.contains(key)
     }
 
+    /// Returns the sequence number of the node's last `store` event for a followed key, if that
+    /// event has a version and has not been ended.
+    fn last_store(&self, node: NodeId, key: &Key) -> Option<u64> {
+        match self.held_versions.typed(node, key)? {
+            (Some(_version), sequence) => Some(sequence),
+            (None, _) => None,
+        }
+    }
+
     /// Returns the change that a message may cause, if the recording needs it.
     pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
@@ -152,8 +173,8 @@ impl Recorder {
             Request::Put { key, entry, .. } => {
                 let op = operation_of(envelope);
                 let has_operation = op.is_some_and(|op| self.tape.has_operation(op));
-                // The first few changes of a command are recorded one by one, whatever their key.
-                let is_early_change = self.logs.commits_left > 0;
+                // The metrics are recorded after each of a command's first few writes, to any key.
+                let is_early_change = self.logs.allowance > 0;
                 if !(has_operation || is_early_change || self.is_tracked(key)) {
                     return None;
                 }
@@ -187,6 +208,7 @@ impl Recorder {
                 self.record_untyped_put(world, node, op, &key, entry, cause);
                 self.record_replaced(world, &key);
             }
+            // The put belongs to a typed operation, or to none.
             PendingWrite::Put { key, entry, cause, .. } => {
                 self.record_key(world, node, &key, Some(entry), cause);
                 self.record_replaced(world, &key);
@@ -262,17 +284,10 @@ impl Recorder {
         }
 
         let version = world.hosts.version_at(node, key);
-        let cause = match self.held_versions.typed(node, key) {
-            Some((recorded_version, sequence)) if recorded_version == version => {
-                // The version was recorded, but that event may have been dropped since.
-                if version.is_none() || sequence >= self.typed_keys.complete_from() {
-                    return;
-                }
-                "earlier"
-            }
-            // The node holds nothing, and the recording does not say otherwise.
-            None if version.is_none() => return,
-            _ => cause,
+        let cause = match self.find_store_event(node, key, version) {
+            StoreEvent::UpToDate => return,
+            StoreEvent::Dropped => "earlier",
+            StoreEvent::Missing => cause,
         };
 
         // Prefer the entry that has arrived, because `entry_at` does not return an entry that the
@@ -290,6 +305,21 @@ impl Recorder {
         self.held_versions.remove_typed(node, key);
         self.hold(key, HeldVersion { node, version, place: Place::Typed(event.sequence) });
         push_bounded(&mut self.typed_keys.events, event, MAX_EVENTS);
+    }
+
+    /// Looks for the event that says that `node` holds `version` of a followed key.
+    fn find_store_event(&self, node: NodeId, key: &Key, version: Option<Version>) -> StoreEvent {
+        let Some((recorded_version, sequence)) = self.held_versions.typed(node, key) else {
+            // Without an event, the page shows that the node holds nothing.
+            return if version.is_none() { StoreEvent::UpToDate } else { StoreEvent::Missing };
+        };
+        if recorded_version != version {
+            StoreEvent::Missing
+        } else if version.is_some() && sequence < self.typed_keys.complete_from() {
+            StoreEvent::Dropped
+        } else {
+            StoreEvent::UpToDate
+        }
     }
 
     /// Remembers a `store` event, so that it can be ended when its version is replaced.

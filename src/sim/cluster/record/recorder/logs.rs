@@ -29,7 +29,7 @@ pub(super) struct LogRecorder {
     pub(super) limit: RateLimit,
     /// How many more changes (commits and cache lookups) of the running command bypass the rate
     /// limit, so that the page's slow motion shows each of them.
-    pub(super) commits_left: u32,
+    pub(super) allowance: u32,
 }
 
 /// The end of one node's WAL, and how much of it the recording has.
@@ -66,12 +66,20 @@ struct LogState {
     bytes: Option<u64>,
 }
 
+/// How a log has changed since it was last read.
+enum Growth {
+    /// This many records were appended.
+    Added(usize),
+    /// The log was read from its beginning, so any record may be new.
+    Reread,
+}
+
 impl LogRecorder {
     /// Notes that a WAL or a cache may have changed.
     pub fn on_change(&mut self, world: &World, tape: &mut Tape) {
         self.limit.has_changed = true;
-        if self.commits_left > 0 {
-            self.commits_left -= 1;
+        if self.allowance > 0 {
+            self.allowance -= 1;
             self.record(world, tape, true);
         }
     }
@@ -105,37 +113,27 @@ impl LogTail {
     /// Returns an event that gives the recording the last `length` records of the log, or `None` if
     /// the recording is up to date.
     fn update(&mut self, world: &World, host: &Host, length: usize) -> Option<RecordedEvent> {
-        let is_up = host.process.is_some();
-        let bytes = host.process.as_ref().map(|process| process.replica().store().log_bytes());
-        let state = LogState { generation: host.generation, bytes };
-
-        // Read the log from its beginning if the node has crashed or started, which may cut the
-        // log, or if another node has taken this position in the list of hosts.
-        let is_same_process = self.last_read.is_some_and(|last| {
-            last.generation == host.generation && last.bytes.is_some() == is_up
-        });
-        let starts_over = self.node_name != host.name || !is_same_process;
+        let starts_over = self.must_start_over(host);
         if starts_over {
             *self = LogTail { node_name: host.name.clone(), ..LogTail::default() };
         }
-
-        // The number of new records, or `None` if the log was read from its beginning.
-        let added = if self.last_read == Some(state) { Some(0) } else { self.read(world, host) };
-        self.last_read = Some(state);
+        let growth = self.read(world, host);
 
         // For a node that is down, finding the last synced record takes a scan. Its files stay as
         // they are, so that is done only once.
         let old_synced = self.synced;
-        if starts_over || is_up {
+        if starts_over || host.process.is_some() {
             self.synced = world.dir.synced_sequence(host, &self.follower);
         }
 
         // Continue the recorded tail if at most `length` records are new, and the tail then has at
         // least `length` records. Otherwise replace it by the last `length` records.
         let length = length.min(self.records.len());
-        let (count, continues) = match added {
-            Some(added) if added <= length && self.recorded + added >= length => (added, true),
-            _ => (length, false),
+        let (count, continues) = match growth {
+            Growth::Added(count) if count <= length && self.recorded + count >= length => {
+                (count, true)
+            }
+            Growth::Added(_) | Growth::Reread => (length, false),
         };
         self.recorded = if continues { self.recorded + count } else { count };
 
@@ -163,6 +161,16 @@ impl LogTail {
         })
     }
 
+    /// Returns true if the log must be read from its beginning: another node has taken this
+    /// position in the list of hosts, or the node has crashed or started, which may cut the log.
+    fn must_start_over(&self, host: &Host) -> bool {
+        let Some(last) = self.last_read else { return true };
+        let was_up = last.bytes.is_some();
+        self.node_name != host.name
+            || last.generation != host.generation
+            || was_up != host.process.is_some()
+    }
+
     /// Returns the sequence numbers of the recorded records that are obsolete. If the event
     /// `continues` the tail, the records that an earlier event has listed are left out.
     fn newly_obsolete(&mut self, continues: bool) -> Vec<u64> {
@@ -184,9 +192,15 @@ impl LogTail {
         numbers
     }
 
-    /// Reads the new records. Returns their number, or `None` if the log was read from its
-    /// beginning.
-    fn read(&mut self, world: &World, host: &Host) -> Option<usize> {
+    /// Reads the new records into `self.records`, if the log has changed.
+    fn read(&mut self, world: &World, host: &Host) -> Growth {
+        let bytes = host.process.as_ref().map(|process| process.replica().store().log_bytes());
+        let state = LogState { generation: host.generation, bytes };
+        if self.last_read == Some(state) {
+            return Growth::Added(0);
+        }
+        self.last_read = Some(state);
+
         let disk = world.dir.disk();
         let NewRecords { continues, count, last } = match &host.process {
             Some(process) => {
@@ -207,7 +221,7 @@ impl LogTail {
         let unmarked = |record| TailRecord { record, is_marked_obsolete: false };
         self.records.extend(last.into_iter().map(unmarked));
         self.records.drain(..self.records.len().saturating_sub(MAX_RECORDS));
-        if continues { Some(count) } else { None }
+        if continues { Growth::Added(count) } else { Growth::Reread }
     }
 }
 

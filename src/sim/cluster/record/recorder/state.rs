@@ -150,7 +150,7 @@ impl StateRecorder {
     /// Tells the page that a node's recorded figures are outdated, unless it was told already. The
     /// node is then *uncounted* until its next figures.
     #[inline]
-    pub fn mark_uncounted(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
+    pub fn note_figures_outdated(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
         // Forget the last figures, so that the next ones are recorded even if they are the same.
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;

@@ -8,8 +8,8 @@
 //! - *Typed*: one of the last operations that the user's own commands started.
 //! - In a [`Sample`]. There is one for each kind of group, so that common kinds do not crowd out
 //!   rare ones. The *marked* samples hold the operations of special interest, such as stale reads.
-//! - *Recent*: running, or one of the last operations to end. This does not show it. But a write
-//!   may turn out to be lost later, and can then still join a sample.
+//! - *Recent*: running, or one of the last operations to end. A group that is only recent is not
+//!   shown. It is kept because a write may turn out to be lost later, and must then join a sample.
 //!
 //! # Sampling
 //! Each group that is offered to a sample draws a random *rank*, and the sample keeps the groups at
@@ -102,7 +102,7 @@ pub(super) enum Sample {
     Gossip,
     /// Messages of elections, hints, repairs and ring changes.
     Background,
-    /// Hints for keys that a person has typed.
+    /// Hints and background messages for the keys of typed operations.
     TypedKeys,
     /// Any client operation. The samples after this one are marked.
     Operations,
@@ -263,7 +263,7 @@ impl Tape {
                 let can_shrink = state.min_rank < Rank::MAX;
                 can_shrink && state.bytes > sample.max_bytes(is_over_budget)
             });
-            // Unmarked samples shrink before marked ones, and among these the largest first.
+            // Take the largest unmarked sample, or else the largest marked one.
             let victim = oversized.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             let Some((sample, state)) = victim else { return };
 
@@ -331,7 +331,7 @@ impl Tape {
         }
     }
 
-    /// Notes the version that an operation has `written`. Its group stays for as long as it is
+    /// Notes the version that an operation has `written`. Its group stays at least while it is
     /// among the last [`RECENT_OPERATIONS`] to end.
     pub fn end_operation(&mut self, op: u64, written: Option<Version>) {
         self.update_group(op, |group| group.version = written);

@@ -1,5 +1,6 @@
 //! Turns observations into the events of the [trace](super). An event is *hashed* into the run's
-//! event hash, and *kept* for display. *Chatter*, routine gossip and heartbeats, is only hashed.
+//! event hash, and *kept* for display. *Chatter*, routine gossip and heartbeats, is only hashed,
+//! unless a paused node has missed it.
 //!
 //! The words of an event are hashed too, so changing one here changes the hash of every seed.
 

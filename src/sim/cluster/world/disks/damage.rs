@@ -1,8 +1,8 @@
 //! Damages the files of a node: power loss, bit rot, wiping, and restoring a backup.
 //!
 //! Recovery mistakes a flipped bit in the records of the last fsync for a torn write, and drops
-//! those records without noticing the loss. kvsim does not promise to survive that, so bit rot is
-//! first tried out on recovery, and some bits are avoided.
+//! those records without noticing the loss. kvsim does not promise to survive that. So the
+//! simulator tests each flip by recovering a copy of the files, and may choose another bit.
 
 use std::any::Any;
 use std::collections::BTreeMap;
