@@ -426,7 +426,7 @@ enum CliCommand {
 }
 
 impl CliCommand {
-    /// Returns the groups of flags that the subcommand takes, with defaults for the other groups.
+    /// Returns the flags that the subcommand shares with the prompt. The rest have their defaults.
     fn shared_flags(&self) -> SharedFlags {
         let none = SharedFlags::default();
         let no_cluster = ClusterFlags::default();

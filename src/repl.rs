@@ -159,7 +159,7 @@ impl Repl {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
             None => self.console.run(&mut self.session, input, driver)?,
         };
-        if outcome.may_have_spoiled() {
+        if outcome.may_need_transaction_warning() {
             self.note_if_spoiled();
         }
         Ok(outcome.flow)

@@ -121,8 +121,8 @@ impl Experiment<'_> {
         let mut p99_points = Vec::new();
         for load in LOADS {
             let rate = ((peak.goodput() * load) as usize).clamp(1, MAX_RATE);
-            let duration = (Duration::from_secs(REQUESTS_PER_LOAD) / rate as u64).min(MAX_DURATION);
-            let run = self.run(nodes, Load::Rate(rate), duration)?;
+            let time_to_offer = Duration::SECOND * REQUESTS_PER_LOAD / rate as u64;
+            let run = self.run(nodes, Load::Rate(rate), time_to_offer.min(MAX_DURATION))?;
 
             rows.push(vec![
                 Figure::count("offered", "offered\nper second", rate as u64),
@@ -276,10 +276,10 @@ fn idle_nodes_remark() -> String {
 const BUSY: f64 = 0.9;
 /// The offered loads, as fractions of peak throughput.
 const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
-/// The requests to offer at each load. They leave a hundred samples above the 99th percentile. Keep
-/// in sync with `--help`.
+/// The requests to offer at each load, enough for a hundred samples above the 99th percentile. At a
+/// low rate, [`MAX_DURATION`] ends the run after fewer. Keep in sync with `--help`.
 const REQUESTS_PER_LOAD: u64 = 10_000;
-/// The requests that the busiest node serves while its throughput is measured.
+/// A throughput run lasts as long as a node needs for this many requests, within the bounds below.
 const REQUESTS_PER_NODE: u64 = 2_000;
 /// The work to keep queued per node, enough to hide network latency.
 const QUEUED_WORK: Duration = Duration::from_millis(10);

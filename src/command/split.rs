@@ -33,7 +33,8 @@ pub struct Word {
 }
 
 impl Word {
-    /// Returns the word quoted so that it parses back unchanged. A flag stays a flag.
+    /// Returns the word with the quotes that it needs to be typed again. A flag stays a flag. A
+    /// prompt such as `kvsim>` gets no quotes, so as a first word it would be skipped.
     pub(crate) fn as_typed(&self) -> Cow<'_, str> {
         if self.quoted {
             return escape::word(&self.bytes).into();
@@ -42,15 +43,22 @@ impl Word {
         if self.bytes.starts_with(b"--")
             && let Some(equals) = self.bytes.iter().position(|byte| *byte == b'=')
             && let (flag, value) = self.bytes.split_at(equals + 1)
-            && let Cow::Borrowed(flag) = escape::printable(flag)
+            && let Some(flag) = text_without_escapes(flag)
         {
             return format!("{flag}{}", escape::word(value)).into();
         }
-        // `printable` returns an owned string if it had to escape a byte. Escapes need quotes.
-        match escape::printable(&self.bytes) {
-            Cow::Borrowed(plain) => plain.into(),
-            Cow::Owned(_) => escape::word(&self.bytes).into(),
+        match text_without_escapes(&self.bytes) {
+            Some(text) => text.into(),
+            None => escape::word(&self.bytes).into(),
         }
+    }
+}
+
+/// Returns `bytes` as text, or `None` if any of them must be escaped.
+fn text_without_escapes(bytes: &[u8]) -> Option<&str> {
+    match escape::printable(bytes) {
+        Cow::Borrowed(unchanged) => Some(unchanged),
+        Cow::Owned(_) => None,
     }
 }
 
@@ -168,22 +176,27 @@ impl<'a> Statements<'a> {
 
     /// Reads one word: an unquoted part, a quoted part, or the first followed by the second.
     fn word(&mut self) -> Result<Word, UsageError> {
-        // Read up to the first quote of either kind.
-        let mut bytes =
-            self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
-        // A single quote opens only at the start of a word, or after `--flag=`. Anywhere else, read
-        // past it.
-        let is_flag_prefix = |bytes: &[u8]| bytes.starts_with(b"--") && bytes.ends_with(b"=");
-        if !bytes.is_empty() && !is_flag_prefix(&bytes) {
-            bytes.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
-        }
-
+        let mut bytes = self.unquoted_text();
         let Some(&quote @ (b'"' | b'\'')) = self.rest.first() else {
             return Ok(Word { bytes, quoted: false });
         };
         let quoted = !is_flag_prefix(&bytes);
         bytes.extend(self.quoted_text(quote)?);
         Ok(Word { bytes, quoted })
+    }
+
+    /// Reads up to the end of the word, or to an opening quote.
+    fn unquoted_text(&mut self) -> Vec<u8> {
+        let mut text =
+            self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
+
+        // In a word like `it's`, this single quote and all later ones are ordinary bytes.
+        let is_apostrophe =
+            self.rest.starts_with(b"'") && !text.is_empty() && !is_flag_prefix(&text);
+        if is_apostrophe {
+            text.extend(self.take_until(|rest| ends_word(rest) || rest.starts_with(b"\"")));
+        }
+        text
     }
 
     /// Reads from an opening `quote` to the closing one, which must end the word. Returns the text
@@ -208,9 +221,10 @@ impl<'a> Statements<'a> {
         Ok(text)
     }
 
-    /// Takes bytes until `is_end` is true for the remaining ones, or none remain.
+    /// Takes bytes until `is_end` is true for the remaining ones, or none remain. `is_end` must be
+    /// false in front of a [plain](is_plain) byte, because those are taken without calling it.
     fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
-        // Fast path: skip chunks with no delimiter.
+        // Fast path: take plain bytes a chunk at a time.
         let plain_chunks = self.rest.chunks(32).take_while(|chunk| are_plain(chunk));
         let mut end: usize = plain_chunks.map(<[u8]>::len).sum();
 
@@ -234,6 +248,11 @@ fn is_plain(byte: u8) -> bool {
 #[inline]
 fn are_plain(chunk: &[u8]) -> bool {
     chunk.iter().fold(true, |all, byte| all & is_plain(*byte))
+}
+
+/// Returns true if `text` has the form `--flag=`.
+fn is_flag_prefix(text: &[u8]) -> bool {
+    text.starts_with(b"--") && text.ends_with(b"=")
 }
 
 /// Returns true if a word ends in front of `rest`.

@@ -103,7 +103,8 @@ impl Drop for Processes {
     }
 }
 
-/// A cleanup run of kvsim, which starts only if this process exits without cancelling it.
+/// A shell that waits on a pipe to start a cleanup run of kvsim. Unless it is cancelled, the
+/// cleanup starts when the pipe closes: when this value is dropped, or this process ends.
 pub struct KeyCleaner(Child);
 
 impl KeyCleaner {

@@ -77,12 +77,16 @@ impl Console {
         mut input: Input,
         driver: &mut dyn Driver,
     ) -> io::Result<StatementOutcome> {
+        // A failed check replaces the command in `input` with the error. The statement still goes
+        // to the session, which returns that error instead of running it.
         input.check(|parsed, _| {
             driver.allow(parsed)?;
-            self.check_files(&parsed.command)?;
-            self.track_keys(parsed);
-            Ok(())
+            self.check_written_file(&parsed.command)?;
+            self.check_stream(&parsed.command)
         });
+        if let Ok(parsed) = &mut input.parsed {
+            self.track_keys(parsed);
+        }
 
         // Buffer the output of simulated requests while more input is waiting. Any other command
         // may be slow, so flush before it.
@@ -219,16 +223,18 @@ impl Console {
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
     }
 
-    /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in
-    /// use.
-    fn check_files(&self, command: &Command) -> Result<(), CommandError> {
-        if let Some(path) = command.written_file()
-            && !paths::is_stream(path)
-        {
-            return save::check_outside(path, self.data_dir.as_deref());
+    /// Refuses to write a file in the data directory.
+    fn check_written_file(&self, command: &Command) -> Result<(), CommandError> {
+        match command.written_file() {
+            Some(path) if !paths::is_stream(path) => {
+                save::check_outside(path, self.data_dir.as_deref())
+            }
+            _ => Ok(()),
         }
+    }
 
-        // A `dump` that gets here writes to standard output.
+    /// Refuses `load -` and `dump -` if their standard stream is in use.
+    fn check_stream(&self, command: &Command) -> Result<(), CommandError> {
         let refusal = match command {
             Command::Bulk(BulkCommand::Load { path, .. })
                 if paths::is_stream(path) && !self.has_data_input =>
@@ -239,7 +245,9 @@ impl Console {
                     instead: "name a file, or pipe the data into `kvsim -c 'load -'`".to_owned(),
                 }
             }
-            Command::Bulk(BulkCommand::Dump { .. }) if self.output.format == OutputFormat::Json => {
+            Command::Bulk(BulkCommand::Dump { path, .. })
+                if paths::is_stream(path) && self.output.format == OutputFormat::Json =>
+            {
                 UsageError::NotHere {
                     command: "dump -",
                     place: "the JSON format",
@@ -275,9 +283,9 @@ impl Console {
 }
 
 impl StatementOutcome {
-    /// Returns true after an error that may have [spoiled](super::input) a transaction. That
-    /// excludes `StepFailed`, whose message already says so.
-    pub fn may_have_spoiled(&self) -> bool {
+    /// Returns true if the user may need a warning that the open transaction can no longer commit.
+    /// That holds after any error but `StepFailed`, which itself says that an earlier step failed.
+    pub fn may_need_transaction_warning(&self) -> bool {
         self.error.as_ref().is_some_and(|error| error.code() != Some(ErrorCode::StepFailed))
     }
 }
@@ -286,15 +294,16 @@ impl StatementOutcome {
 /// no.
 fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
     let Some(editor) = driver.editor() else { return true };
-
-    // If the session cannot form the question, the statement goes on and fails with that error.
-    let mut question = None;
-    input.check(|parsed, _| {
-        question = session.question_before(&parsed.command)?;
-        Ok(())
-    });
-    let Some(question) = question else { return true };
     let Ok(parsed) = &mut input.parsed else { return true };
+    let question = match session.question_before(&parsed.command) {
+        Ok(Some(question)) => question,
+        Ok(None) => return true,
+        Err(error) => {
+            // Let the statement go on, and fail with this error.
+            input.check(|_, _| Err(error.into()));
+            return true;
+        }
+    };
 
     // The command runs only if the person agrees, so it can be marked as confirmed already.
     if let Command::Operator(OperatorCommand::ClearData { confirmed })

@@ -508,7 +508,7 @@ impl Simulation {
 
     /// Replays the session in memory with recording enabled.
     fn replay_for_recording(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
-        let mut past = self.past()?;
+        let mut past = self.replayable_past()?;
         let backing = match &self.directory {
             Some(directory) => directory.scratch_copy(&self.interrupt)?,
             None => Backing::Memory,

@@ -16,6 +16,7 @@
 //! - `Replies` owns the replies that have not been collected yet.
 //! - `WorkloadState` owns the simulated background clients.
 //! - `ChangeLog` owns the ring change in progress, and the results of earlier ones.
+//! - `OpenTransactions` owns the transactions that are open at the prompt.
 //! - `InterruptState` owns the point at which the running command stops.
 //!
 //! No part calls back into [`Cluster`]. `dispatch.rs` routes each event, and each output of a node,
@@ -133,8 +134,8 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// - To look inside: [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek),
 ///   [`check`](Self::check).
 ///
-/// Virtual time passes in `advance` and `step`, and while a call waits for its result. A request
-/// times out after one virtual second.
+/// Virtual time passes in `advance` and `step`, and while a call waits for its result. By default,
+/// a request times out after one virtual second.
 #[derive(Debug)]
 pub struct Cluster {
     world: World,

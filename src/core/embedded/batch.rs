@@ -3,6 +3,9 @@
 //! A batch runs in chunks of [`CHUNK`] keys. Before it writes a chunk, it waits for transactions
 //! and updates that have [reserved](super::reservations) one of the keys. Then it locks the keys'
 //! [stripes](super::locks::LockStripes), which are the store's key locks. Reads do neither.
+//!
+//! Each method first calls [`KeyValueStore::enter`] with its own name. That returns the store's
+//! state, or fails in a forked child and inside the closure of a transaction or update.
 
 use std::collections::BTreeSet;
 
@@ -62,11 +65,11 @@ impl KeyValueStore {
 
     fn write_many(
         &self,
-        call: &'static str,
+        method_name: &'static str,
         pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
         ttl: Option<Duration>,
     ) -> Result<(), Error> {
-        let inner = self.enter(call)?;
+        let inner = self.enter(method_name)?;
         // Drain the iterator first, because user code must not run while a stripe is locked.
         let mut writes: Vec<(Key, Value)> = Vec::new();
         for (key, value) in pairs {
@@ -76,13 +79,13 @@ impl KeyValueStore {
         for chunk in writes.chunks(CHUNK) {
             let tokens = || chunk.iter().map(|(key, _)| key.token());
             inner.reservations.wait(tokens());
+            // Plain writes may overlap, because their versions order them. The shared lock keeps
+            // them out of a read-modify-write, and lets a repair or a removal wait for them.
             let _stripes = inner.stripes.lock_each_shared(tokens());
             let puts = chunk
                 .iter()
                 .map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
-            for result in inner.put_all(puts, |op| inner.stored(op)) {
-                result?;
-            }
+            inner.put_all(puts)?;
         }
         Ok(())
     }
@@ -120,17 +123,14 @@ impl KeyValueStore {
             // No other write may come between the read and the delete, or the count would be wrong.
             let _stripes = inner.stripes.lock_each_exclusive(chunk.iter().map(Key::token));
 
-            let reads = inner.get_all(chunk, CacheMode::Peek, |op| inner.visible(op));
-            let old_entries: Vec<_> = reads.into_iter().collect::<Result<_, _>>()?;
+            let old_entries = inner.get_all(chunk, CacheMode::Peek)?;
 
             // A key needs no tombstone if the read has proved it absent.
             let puts = chunk.iter().zip(&old_entries).filter_map(|(key, old)| {
                 let tombstone = inner.tombstone_if_needed(old.is_some())?;
                 Some((key.clone(), tombstone))
             });
-            for result in inner.put_all(puts, |op| inner.stored(op)) {
-                result?;
-            }
+            inner.put_all(puts)?;
             removed += old_entries.iter().filter(|entry| entry.is_some()).count();
         }
         Ok(removed)
@@ -158,8 +158,8 @@ impl KeyValueStore {
 
         let mut values = Vec::new();
         for chunk in keys.chunks(CHUNK) {
-            for found in inner.get_all(chunk, CacheMode::Fill, |op| inner.visible(op)) {
-                let value = found?.and_then(|entry| entry.value);
+            for found in inner.get_all(chunk, CacheMode::Fill)? {
+                let value = found.and_then(|entry| entry.value);
                 values.push(value.map(|value| value.to_vec()));
             }
         }

@@ -140,27 +140,18 @@ impl StoreInner {
         Ok(op)
     }
 
-    /// Writes entries in order, with one commit per WAL, and maps each put through `finish`.
-    pub fn put_all<T>(
-        &self,
-        puts: impl Iterator<Item = (Key, Entry)>,
-        finish: impl Fn(FinishedOp) -> T,
-    ) -> Vec<T> {
+    /// Like [`StoreInner::put`] for each entry in order, with one commit per WAL.
+    pub fn put_all(&self, puts: impl Iterator<Item = (Key, Entry)>) -> Result<(), Error> {
         let level = self.settings.write_level;
         let puts = puts.map(|(key, entry)| self.driver.start_put(key, entry, level));
-        self.driver.start_and_run(puts, finish)
+        self.driver.start_and_run(puts, |op| self.stored(op)).into_iter().collect()
     }
 
-    /// Reads keys as a batch, and maps each get through `finish`.
-    pub fn get_all<T>(
-        &self,
-        keys: &[Key],
-        cache: CacheMode,
-        finish: impl Fn(FinishedOp) -> T,
-    ) -> Vec<T> {
+    /// Like [`StoreInner::get`] for each key, as one batch.
+    pub fn get_all(&self, keys: &[Key], cache: CacheMode) -> Result<Vec<Option<Entry>>, Error> {
         let level = self.settings.read_level;
         let gets = keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache));
-        self.driver.start_and_run(gets, finish)
+        self.driver.start_and_run(gets, |op| self.visible(op)).into_iter().collect()
     }
 
     /// Returns the result of a put.

@@ -89,7 +89,7 @@ pub fn recover(mut inner: StoreInner, names: &[String]) -> Result<StoreInner, Er
     let mut recovery = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
         recovery.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
-        recovery.closed = directory.closed_wals()?;
+        recovery.shutdown_marker = directory.closed_wals()?;
     }
 
     let newest = recovery.open_all(&mut inner, names)?;
@@ -115,7 +115,7 @@ pub fn recover(mut inner: StoreInner, names: &[String]) -> Result<StoreInner, Er
     }
 
     // A full disk does not fail the open, because the data can still be read.
-    let is_clean = recovery.closed.is_known();
+    let is_clean = recovery.shutdown_marker.is_known();
     let note = match inner.finish_recovery(&newest, recovery.cleared_before, is_clean) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         result => result?,
@@ -226,15 +226,7 @@ impl StoreInner {
             self.change(&topology, Change::HandOff(node))?;
         }
 
-        // Restore the servers that may have lost writes.
-        let mut restored: Vec<&str> = Vec::new();
-        let mut possible_loss = false;
-        for node in self.servers_where(Replica::is_recovering) {
-            possible_loss |= self.change(&topology, Change::Restore(node))?.possible_loss;
-            if let Some(name) = topology.name(node) {
-                restored.push(name);
-            }
-        }
+        let note = self.restore_servers(&topology)?;
 
         // An interrupted write must be on all of its replicas or on none. Otherwise a read could
         // miss it, and a later repair or ring change would bring it back.
@@ -246,7 +238,19 @@ impl StoreInner {
         }
 
         self.finish_transactions()?;
+        Ok(note)
+    }
 
+    /// Restores the servers that may have lost writes. Returns a note for the user, if any were.
+    fn restore_servers(&self, topology: &Arc<Topology>) -> Result<Option<String>, Error> {
+        let mut restored: Vec<&str> = Vec::new();
+        let mut possible_loss = false;
+        for node in self.servers_where(Replica::is_recovering) {
+            possible_loss |= self.change(topology, Change::Restore(node))?.possible_loss;
+            if let Some(name) = topology.name(node) {
+                restored.push(name);
+            }
+        }
         if restored.is_empty() {
             return Ok(None);
         }
@@ -300,8 +304,7 @@ struct StoreRecovery {
     cache: TopologyCache,
     /// How far each WAL is known to have been fsynced.
     marks: Witness,
-    /// The shutdown marker.
-    closed: ClosedWals,
+    shutdown_marker: ClosedWals,
     /// The version of the newest clear in any WAL.
     cleared_before: Option<Version>,
     /// The replicas opened so far, with their names.
@@ -355,7 +358,16 @@ impl StoreRecovery {
         }
 
         // Opening a directory without a WAL would create an empty one, and hide the data loss.
-        let node = if Wal::exists(&*inner.disk, name)? { self.node_id(inner, name)? } else { None };
+        if !Wal::exists(&*inner.disk, name)? {
+            self.orphans.push(name.to_owned());
+            return Ok(());
+        }
+
+        // A replica cannot be opened without its node id, which only a topology can give.
+        let node = match self.known_id(name) {
+            Some(node) => Some(node),
+            None => self.read_id_from_wal(inner, name)?,
+        };
         let Some(node) = node else {
             self.orphans.push(name.to_owned());
             return Ok(());
@@ -375,8 +387,8 @@ impl StoreRecovery {
         // New versions must be above those in the WAL, even if the machine's clock was set back
         // since.
         let logged_clock = Version { time: recovered.clock, ..Version::ZERO };
-        let newest_entry = recovered.newest.unwrap_or(logged_clock);
-        inner.driver.clock().observe(logged_clock.max(newest_entry));
+        let highest_version = recovered.newest.unwrap_or(logged_clock);
+        inner.driver.clock().observe(logged_clock.max(highest_version));
 
         self.cleared_before = self.cleared_before.max(recovered.cleared_before);
         self.topologies.push(replica.topology());
@@ -384,17 +396,13 @@ impl StoreRecovery {
         Ok(())
     }
 
-    /// Returns the node id of server `name`, from the topologies found so far or from its own WAL.
-    fn node_id(
+    /// Adds the topology in the WAL of `name` to those found. Returns the node id that it gives to
+    /// `name`.
+    fn read_id_from_wal(
         &mut self,
         inner: &mut StoreInner,
         name: &str,
     ) -> Result<Option<NodeId>, StorageError> {
-        if let Some(node) = self.known_id(name) {
-            return Ok(Some(node));
-        }
-
-        // A replica cannot be opened without its node id, so the WAL is first read on its own.
         let wal = WalSummary::read(
             Arc::clone(&inner.disk),
             inner.wal_identity(name),
@@ -421,7 +429,7 @@ impl StoreRecovery {
         sequence: u64,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
-        self.closed.check(
+        self.shutdown_marker.check(
             name,
             WalState::new(topology.epoch(), &topology.encode(), sequence),
             is_recovering,
@@ -488,21 +496,30 @@ impl StoreRecovery {
 
             match replica {
                 Some(replica) => replica.mark_recovering()?,
-                None => {
-                    if let Some(directory) = &inner.directory {
-                        directory.vacate_if_removed(name)?;
-                    }
-                    // Take the name off `removed` and `orphans`, or `recover` would move the new
-                    // WAL aside.
-                    self.removed.retain(|removed| **removed != **name);
-                    let (replica, _) = inner.open_replica(*id, name, &mut self.cache)?;
-                    replica.mark_recovering()?;
-                    self.opened.push((name.to_string(), replica));
-                    self.orphans.retain(|orphan| **orphan != **name);
-                }
+                None => self.open_empty(inner, *id, name)?,
             }
             inner.notes.push(directory::missing_wal_note(name));
         }
+        Ok(())
+    }
+
+    /// Opens a server on a new, empty WAL, and marks it as recovering.
+    fn open_empty(
+        &mut self,
+        inner: &StoreInner,
+        node: NodeId,
+        name: &str,
+    ) -> Result<(), StorageError> {
+        if let Some(directory) = &inner.directory {
+            directory.vacate_if_removed(name)?;
+        }
+        let (replica, _) = inner.open_replica(node, name, &mut self.cache)?;
+        replica.mark_recovering()?;
+        self.opened.push((name.to_owned(), replica));
+
+        // `recover` moves the directories in these lists aside.
+        self.removed.retain(|removed| removed != name);
+        self.orphans.retain(|orphan| orphan != name);
         Ok(())
     }
 }

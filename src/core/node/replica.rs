@@ -92,11 +92,7 @@ pub struct Replica {
     topology: ArcSwap<Topology>,
     /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// Tracks an adopted epoch until it is fsynced. It takes these values in turn:
-    /// - `2 * epoch`: the epoch is being adopted, and its record may not be in the WAL yet.
-    /// - `2 * epoch | EPOCH_STAGED`: the record is in the WAL, so the next fsync covers it.
-    /// - 0: the epoch is on disk.
-    unsynced_epoch: AtomicU64,
+    unsynced_epoch: UnsyncedEpoch,
     recovering: AtomicBool,
     has_foreign_data: AtomicBool,
     limits: Limits,
@@ -139,7 +135,7 @@ impl Replica {
             store,
             topology: ArcSwap::from(wal_topology),
             adopting: Mutex::new(()),
-            unsynced_epoch: AtomicU64::new(0),
+            unsynced_epoch: UnsyncedEpoch::none(),
             recovering: AtomicBool::new(recovered.recovering),
             has_foreign_data: AtomicBool::new(false),
             limits: Limits::DEFAULT,
@@ -258,7 +254,7 @@ impl Replica {
         match durability {
             Durability::None => Ok(()),
             Durability::Policy(position) => Ok(self.store.commit(position)?),
-            Durability::Synced => Ok(self.sync_wal()?),
+            Durability::Synced => Ok(self.unsynced_epoch.sync(&self.store)?),
         }
     }
 
@@ -432,18 +428,17 @@ impl Replica {
         let may_have_foreign_data = had_foreign_data || may_leave_foreign_data(&previous, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
-        // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is
-        // sent before the fsync. Publish the topology before the store's epoch, so that a sender
-        // refused by the store gets the new topology.
-        let unsynced_epoch = topology.epoch().0 * 2;
-        self.unsynced_epoch.store(unsynced_epoch, Ordering::Release);
+        // Order matters. Set the unsynced epoch first, so that no reply in the new epoch is sent
+        // before the fsync. Publish the topology before the store's epoch, so that a sender refused
+        // by the store gets the new topology.
+        self.unsynced_epoch.begin(topology.epoch());
         self.topology.store(Arc::clone(topology));
         let cleared_before = topology.record().cleared_before;
         if cleared_before > previous.record().cleared_before {
             self.store.clear_rewritten(cleared_before)?;
         }
         self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, cleared_before)?;
-        self.unsynced_epoch.store(unsynced_epoch | EPOCH_STAGED, Ordering::Release);
+        self.unsynced_epoch.set_logged(topology.epoch());
 
         if may_have_foreign_data && topology.stage().is_none() {
             self.look_for_foreign_data();
@@ -454,30 +449,12 @@ impl Replica {
     /// Adopts a topology and fsyncs it. Used at startup.
     pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
         self.adopt(topology).map_err(storage_error)?;
-        self.sync_wal()
+        self.unsynced_epoch.sync(&self.store)
     }
 
     /// Returns `true` if the adopted topology is on disk.
     pub fn has_synced_epoch(&self) -> bool {
-        self.unsynced_epoch.load(Ordering::Acquire) == 0
-    }
-
-    /// Fsyncs the WAL, and resets [`Replica::unsynced_epoch`] if the fsync has covered that epoch.
-    fn sync_wal(&self) -> Result<(), StorageError> {
-        // Read this first, because the fsync may miss an epoch record that is staged later.
-        let unsynced_epoch = self.unsynced_epoch.load(Ordering::Acquire);
-        self.store.sync()?;
-
-        if unsynced_epoch & EPOCH_STAGED != 0 {
-            // The exchange fails if another adoption has begun since, which needs its own fsync.
-            let _ = self.unsynced_epoch.compare_exchange(
-                unsynced_epoch,
-                0,
-                Ordering::AcqRel,
-                Ordering::Acquire,
-            );
-        }
-        Ok(())
+        self.unsynced_epoch.is_none()
     }
 
     /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it
@@ -496,6 +473,52 @@ impl Replica {
         let has_foreign_data = topology.stage().is_some()
             || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
         self.has_foreign_data.store(has_foreign_data, Ordering::Release);
+    }
+}
+
+/// Tracks an adopted epoch until it is on disk. Other threads may fsync at any point:
+///
+/// ```text
+/// none --begin--> adopting --set_logged--> logged --sync--> none
+/// ```
+///
+/// The atomic holds [`Self::NONE`], or twice the epoch, with [`Self::LOGGED`] as the lowest bit.
+#[derive(Debug)]
+struct UnsyncedEpoch(AtomicU64);
+
+impl UnsyncedEpoch {
+    const NONE: u64 = 0;
+    const LOGGED: u64 = 1;
+
+    fn none() -> UnsyncedEpoch {
+        UnsyncedEpoch(AtomicU64::new(Self::NONE))
+    }
+
+    fn is_none(&self) -> bool {
+        self.0.load(Ordering::Acquire) == Self::NONE
+    }
+
+    /// Begins to adopt `epoch`. Its record is not in the WAL yet, so an fsync may miss it.
+    fn begin(&self, epoch: Epoch) {
+        self.0.store(epoch.0 * 2, Ordering::Release);
+    }
+
+    /// Notes that the record of `epoch` is in the WAL, so the next fsync covers it.
+    fn set_logged(&self, epoch: Epoch) {
+        self.0.store((epoch.0 * 2) | Self::LOGGED, Ordering::Release);
+    }
+
+    /// Fsyncs the WAL, and forgets the epoch if it was logged before the fsync began.
+    fn sync(&self, store: &Store) -> Result<(), StorageError> {
+        let before = self.0.load(Ordering::Acquire);
+        store.sync()?;
+
+        if before & Self::LOGGED != 0 {
+            // The exchange fails if another adoption has begun since, which needs its own fsync.
+            let _ =
+                self.0.compare_exchange(before, Self::NONE, Ordering::AcqRel, Ordering::Acquire);
+        }
+        Ok(())
     }
 }
 
@@ -621,9 +644,6 @@ fn storage_error(refusal: StoreRefusal) -> StorageError {
     };
     error
 }
-
-/// The flag in [`Replica::unsynced_epoch`] that is set once the epoch's WAL record is staged.
-const EPOCH_STAGED: u64 = 1;
 
 #[cfg(test)]
 mod tests;

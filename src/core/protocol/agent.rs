@@ -531,7 +531,8 @@ impl Agent {
         call(&mut self.election, &mut effects);
         let first_new = out.events.len();
         out.append(effects);
-        self.follow_election(now, first_new, out);
+        let news = leader::ElectionNews::from_events(&out.events[first_new..]);
+        self.follow_election(now, news, out);
     }
 }
 

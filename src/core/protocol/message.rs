@@ -1,17 +1,47 @@
-//! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence,
-//! floor and promise.
-//!
-//! A *coordinator* serves a client's request, and sends `Put`, `Get`, `Version` and `Prepare`. The
-//! last begins an *update*: an atomic read-modify-write that runs Paxos on one key, with a version
-//! as its *ballot*. Any sender may pass its topology to an outdated replica in a `Fence`.
-//!
-//! The *leader* sends the other requests, for a repair or a [ring change](super::ring_change). It
-//! reads a *page* of entries at a time from one replica, the *donor*, and passes the page on to a
-//! replica that lacks them.
+//! Requests to a replica, its replies, and its refusals. The order of the variants is part of the
+//! wire format, so this overview lists the requests in the order of their use.
 //!
 //! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not
 //! been applied, except that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have
 //! reached the disk.
+//!
+//! # From a coordinator, for a client
+//! ```text
+//! put, delete   Put to the live replicas
+//! get           Get to one replica, Version to the rest of a quorum; then Put to stale replicas
+//! update        Prepare, then Put: an atomic read-modify-write by Paxos, with a version as ballot
+//! ```
+//!
+//! # From the leader, for a join
+//! The leader moves a *page* of entries at a time from one replica, the *donor*, to another. Each
+//! stage of a [ring change](super::ring_change) begins with a `Fence`, which carries its topology.
+//!
+//! ```text
+//! Fencing    Fence
+//! Copying    Fence; for each page, Page to the donor and Absorb to the new node; Sync
+//! ReadBoth   Fence
+//! Retiring   Fence; [Digest]; for each page, push; Sync; Discard to the old owners
+//! new ring   Fence
+//! ```
+//!
+//! A *push* sends only what the receiver lacks: `Page` gets the donor's versions, `Confirm` asks
+//! the receiver which are missing, `Entries` gets those from the donor, and `Absorb` delivers them.
+//!
+//! # From the leader, for a repair
+//! A repair makes the owners of a range equal, and then raises the range's [floor](super#terms):
+//! the version up to which a missing key counts as deleted, so that tombstones can be purged.
+//!
+//! ```text
+//! Fence, Digest   find the ranges that differ or have tombstones
+//! Promise         the owners refuse writes up to the future floor
+//! Digest ...      compare again, and narrow down the differences
+//! push ...        between the owners that differ, with a Drop after Confirm if needed
+//! Promise         again, to make the owners fsync
+//! RaiseFloor
+//! ```
+//!
+//! A repair that cannot raise floors sends no `Promise`, and may end with `Expire`. The other two
+//! requests, `Floors` and `Restored`, involve a replica that has lost data.
 
 use std::sync::Arc;
 
@@ -48,15 +78,16 @@ pub enum Request {
     /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing
     /// elsewhere; as many as fit into a page.
     Entries { epoch: Epoch, keys: Vec<Key> },
-    /// From the leader to a replica that missed deletes: drop each key's value if it is at or below
-    /// the floor beside the key. The list is the `deleted` of another replica's [`Reply::Missing`].
+    /// From the leader to a replica that still has deleted values, because it missed or lost their
+    /// tombstones. Another replica has purged those tombstones, and reported each key with its
+    /// floor in [`Reply::Missing`]. Drop each key's value if it is at or below that floor.
     Drop { epoch: Epoch, deleted: Vec<(Key, Version)> },
     /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first
     /// page of a range carries the donor's `floors` and promises; the receiver makes the same
     /// promises before it merges.
     Absorb { epoch: Epoch, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)> },
-    /// From the leader to a new owner, before an old owner discards its data: name the keys that
-    /// you lack or have in an older version.
+    /// From the leader, with another replica's `versions`: name the keys that you lack or have in
+    /// an older version.
     Confirm { epoch: Epoch, versions: Vec<(Key, Version)> },
     /// From the leader to a replica that has absorbed pages: make them durable, and take the
     /// donors' `floors` for the ranges that are now complete. The floors come last, because a
@@ -69,8 +100,9 @@ pub enum Request {
     /// hints at or below `version` from now on, unless they change nothing. If no floor follows, no
     /// harm is done: all clocks soon pass `version`.
     ///
-    /// After the streams, the leader sends the promise again in place of `Sync`. A replica that has
-    /// lost data in the meantime refuses the promise, so the leader learns of the loss.
+    /// Once the owners have exchanged their differences, the leader sends the same promise again.
+    /// This makes them fsync, like `Sync`. An owner that has lost data since the first promise
+    /// refuses the second, and the leader then raises no floor.
     Promise { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
     /// From the leader to every owner, once all have promised, converged and fsynced: raise the
     /// floor to `version`. At or below it a missing key counts as deleted, so tombstones can be
@@ -87,8 +119,8 @@ pub enum Request {
     /// misses this gets the next one.
     Expire { epoch: Epoch, by: Time },
     /// From the leader to a donor that is recovering, and so sends no pages of values: return the
-    /// floors and promises of `ranges`. A donor that has lost synced records returns its floors as
-    /// mere promises, because a key that it lacks may be lost and not deleted.
+    /// floors and promises of `ranges`. A donor that has lost synced records returns its promises
+    /// but floors of zero: a floor would declare its missing keys deleted, and they may be lost.
     Floors { epoch: Epoch, ranges: Arc<[TokenRange]> },
     /// From the coordinator of an update: raise the ballot of `key` to `ballot` durably, and return
     /// your entry.
@@ -130,9 +162,14 @@ pub enum Origin {
     Hint,
     /// A read repair, which copies the entry from another replica.
     ReadRepair,
-    /// A client's write that is sent again in a new epoch, because no old owner has acknowledged
-    /// it. A new owner may have taken the write before it knew the floor of the range. So a replica
-    /// refuses this write at or below its floor or promise, even if it has the entry.
+    /// A client's write that is sent again in a new epoch. A replica refuses it at or below its
+    /// floor or promise, even if it already has the entry. That prevents this race:
+    ///
+    /// 1. During a ring change, a new owner acknowledges a write. The write is below the range's
+    ///    floor, but the new owner has not received that floor yet.
+    /// 2. No old owner has answered. They know the floor, and would refuse the write.
+    /// 3. The new owners take over, and their acknowledgements alone make the put succeed.
+    /// 4. The entry is dropped, because it is below the floor. An acknowledged write is lost.
     Unconfirmed,
     /// The second round of an update. The entry's version is the ballot that a majority has
     /// prepared.
@@ -155,8 +192,8 @@ pub enum Reply {
     Version { token: Token, version: Option<Version>, floor: Version, ballot: Version },
     /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
     ///
-    /// `newest` is the [newest version](super::hlc::HybridClock::newest) that its node knows, which
-    /// a clear must cover.
+    /// `newest` is the [newest version](super::hlc::HybridClock::newest) that its node knows. To
+    /// delete all data (`clear --data`), the leader drops every entry up to the highest of these.
     Fenced { epoch: Epoch, condition: DataHealth, newest: Version },
     /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more`
     /// follow. A first page carries the `floors` of its ranges: no replica may get a range without

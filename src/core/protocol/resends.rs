@@ -1,13 +1,11 @@
-//! The retry budget, which limits a coordinator's *extra requests*: resends, hedges (reads of one
-//! more replica, because another is slow), and the speculative write-backs that a hedge may cause.
+//! The retry budget, which decides whether a coordinator may send a request to a replica.
 //!
-//! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas
-//! are busy it only adds load, and late replies cause still more extra requests (Bronson et al.,
-//! "Metastable Failures in Distributed Systems", 2021). A fixed share of extra requests would
-//! prevent that, but it would also fail most reads of a replica that has just died. So the budget
-//! applies only to replicas that may be busy.
+//! *Regular* requests are always sent. The budget limits *extra* requests: resends, hedges (reads
+//! of one more replica, because another is slow), and *speculative* read repairs, which a get sends
+//! while it still expects a reply that may make them unnecessary. One kind of extra request is
+//! exempt: see [`RequestClass`]. Hints and ring changes are [paced](super::pacing) instead.
 //!
-//! # Terms
+//! # Measurements
 //! - A replica is *responsive* if it has replied within [`RECENT`], and otherwise *silent*.
 //! - Its *latency* is that of its last reply. Its *delay* is the latency minus the lowest latency
 //!   ever seen. As in TCP Vegas, this estimates the time in its queue, apart from the network.
@@ -15,31 +13,36 @@
 //!   extra request to that replica.
 //!
 //! # Rules
-//! [`ResendBudget::admit`] applies the first rule that matches an extra request:
+//! The first rule that matches an extra request applies:
 //!
-//! 1. **Withheld** if the replica is responsive, and the wait is below its lowest latency. A
-//!    coordinator that starts during an overload sees only slow replies, so it measures no delay,
-//!    and rule 2 would admit everything. A hedge that stands in for a silent replica is exempt.
-//! 2. **Free** if the replica is idle: it is responsive, and the wait is at least [`IDLE_FACTOR`]
-//!    times its delay.
-//! 3. **Free** as the operation's last chance: half of its timeout has passed, the replica is
-//!    responsive, the wait has reached its latency, and there is time for another such reply. A
-//!    network that becomes slower looks like a queue, and this rule still lets operations succeed.
-//! 4. **Free** as a probe: the replica is silent, and was sent nothing for [`RETRY_EVERY`].
-//! 5. **Paid** with a token from the replica's bucket, if there is one. Each regular request earns
-//!    a fraction of a token, as in Finagle's retry budget. If the spare capacity is below that
-//!    fraction, paid requests alone would sustain an overload. So for a responsive replica, the
-//!    wait must also be at least [`TOKEN_FACTOR`] times its delay. The replica with the longest
-//!    queue then gets almost no extra requests, and its queue drains.
-//! 6. **Withheld** otherwise.
+//! | rule | replica | condition | request |
+//! |---|---|---|---|
+//! | 1. too early | responsive | wait < lowest latency | withheld |
+//! | 2. idle | responsive | delay <= wait / [`IDLE_FACTOR`] | sent |
+//! | 3. last chance | responsive | half the timeout gone, latency <= wait and < time left | sent |
+//! | 4. probe | silent | it was sent nothing for [`RETRY_EVERY`] | sent |
+//! | 5. paid | responsive | it has a token, and delay <= wait / [`TOKEN_FACTOR`] | sent |
+//! | | silent | it has a token | sent |
+//! | 6. otherwise | | | withheld |
+//!
+//! Rule 1 is skipped if the request goes to a new replica, in place of a silent one. Rule 5 spends
+//! the token. Each regular request earns its replica a fraction of a token, as in Finagle.
 //!
 //! The operation treats a withheld request as a lost message, so no guarantee depends on the
 //! budget. Its next timer tries again, and a hedge is [tried sooner](SentRequests::next_try).
 //!
-//! Each request carries its send time and the reply echoes it, like a TCP timestamp (RFC 7323).
-//! Otherwise a late reply to the first copy would look like a quick reply to the last.
+//! # Reasons
+//! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas
+//! are busy it only adds load, and late replies cause still more extra requests (Bronson et al.,
+//! "Metastable Failures in Distributed Systems", 2021). Tokens alone would limit that, but would
+//! also fail most reads of a replica that has just died. So rules 2 to 4 need no token.
 //!
-//! Hints and ring changes have no budget. They are [paced](super::pacing).
+//! - Rule 1: a coordinator that starts during an overload sees only slow replies. It measures no
+//!   delay, so rule 2 would admit everything.
+//! - Rule 3: a network that becomes slower looks like a queue, but operations should still succeed.
+//! - Rule 5: if the spare capacity is below the fraction that a request earns, paid requests alone
+//!   would sustain an overload. With the condition on the delay, the replica with the longest queue
+//!   gets almost no extra requests, and its queue drains.
 
 use std::collections::BTreeMap;
 
@@ -84,9 +87,34 @@ pub(crate) struct SentRequests {
     deadline: Time,
 }
 
+/// How the budget treats a request.
+#[derive(Clone, Copy, Debug)]
+enum RequestClass {
+    /// Not an extra request. It is always sent, and earns a fraction of a token.
+    Regular,
+    /// An extra request that is sent only if the [rules](self#rules) allow it.
+    Limited,
+    /// An extra request that is the first copy of a put for its replica, which was perhaps believed
+    /// dead at first. Any put but a read repair qualifies. It is treated like a regular request,
+    /// except that it restarts no wait.
+    FirstWrite,
+}
+
+impl RequestClass {
+    /// Classifies `request`. `was_contacted` is true if this attempt has sent to its replica.
+    #[inline]
+    fn of(request: &Request, is_extra: bool, was_contacted: bool) -> RequestClass {
+        match request {
+            _ if !is_extra => RequestClass::Regular,
+            Request::Put { origin: Origin::ReadRepair, .. } => RequestClass::Limited,
+            Request::Put { .. } if !was_contacted => RequestClass::FirstWrite,
+            _ => RequestClass::Limited,
+        }
+    }
+}
+
 impl ResendBudget {
-    /// Returns true if an operation may send `request`, and records it as sent. `is_extra` marks
-    /// resends, hedges and speculative write-backs.
+    /// Returns true if an operation may send `request`, and then records it as sent.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -97,35 +125,28 @@ impl ResendBudget {
         is_extra: bool,
     ) -> bool {
         let was_contacted = operation.contacted.contains(to);
-        // True if this request goes to a new replica, while a contacted one is silent.
         let replaces_silent =
             is_extra && !was_contacted && self.has_silent(now, operation.contacted);
         let replica = self.replicas.entry(to).or_insert(ReplicaLoad::UNKNOWN);
 
-        // The first copy of a client's write is always sent. It may be marked as extra, because the
-        // replica was initially believed dead.
-        let is_first_client_write = !was_contacted
-            && matches!(request, Request::Put { origin, .. } if *origin != Origin::ReadRepair);
-        if is_extra && !is_first_client_write {
-            let waited = now.since(operation.wait_start(to));
-            // Rule 1.
-            if replica.is_too_early(now, waited) && !replaces_silent {
-                return false;
+        match RequestClass::of(request, is_extra, was_contacted) {
+            RequestClass::Regular => {
+                replica.earn_tokens();
+                operation.restart_all_waits(now);
             }
-            // Rules 2 to 6.
-            if !replica.is_free(now, waited, operation) && !replica.try_spend_token(now, waited) {
-                return false;
+            RequestClass::Limited => {
+                let waited = now.since(operation.wait_start(to));
+                if replica.is_too_early(now, waited) && !replaces_silent {
+                    return false;
+                }
+                let is_allowed =
+                    replica.is_free(now, waited, operation) || replica.try_spend_token(now, waited);
+                if !is_allowed {
+                    return false;
+                }
+                operation.restart_wait(now, to);
             }
-            // The wait for this replica starts again.
-            operation.extra.retain(|(node, _)| *node != to);
-            operation.extra.push((to, now));
-        } else {
-            replica.tokens = MAX_TOKENS.min(replica.tokens + TOKENS_PER_REQUEST);
-            if !is_extra {
-                // The waits for all replicas start again.
-                operation.last_regular_at = now;
-                operation.extra.clear();
-            }
+            RequestClass::FirstWrite => replica.earn_tokens(),
         }
 
         operation.contacted.push(to);
@@ -142,6 +163,9 @@ impl ResendBudget {
     }
 
     /// Records the latency of a reply. Its operation may already have ended.
+    ///
+    /// The reply echoes its request's `sent_at`, like a TCP timestamp (RFC 7323). Otherwise a late
+    /// reply to the first copy would look like a quick reply to the last.
     #[inline]
     pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent_at: Time) {
         // A reordered reply says nothing about the replica's current queue.
@@ -163,6 +187,11 @@ impl ReplicaLoad {
         min_latency: Duration::MAX,
     };
 
+    /// Returns true if the replica is responsive, but has never replied this fast (rule 1).
+    fn is_too_early(&self, now: Time, waited: Duration) -> bool {
+        waited < self.min_latency && self.recent_latency(now).is_some()
+    }
+
     /// Returns true if an extra request needs no token (rules 2 to 4).
     fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
         let Some(latency) = self.recent_latency(now) else {
@@ -170,7 +199,7 @@ impl ReplicaLoad {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
         let delay = latency - self.min_latency;
-        let is_idle = waited / IDLE_FACTOR >= delay;
+        let is_idle = delay <= waited / IDLE_FACTOR;
 
         // Under overload a last chance is rare: an operation waits so long only if the replies take
         // longer than the time left.
@@ -180,24 +209,24 @@ impl ReplicaLoad {
         is_idle || is_last_chance
     }
 
-    /// Returns true if the replica is responsive, but has never replied this fast (rule 1).
-    fn is_too_early(&self, now: Time, waited: Duration) -> bool {
-        waited < self.min_latency && self.recent_latency(now).is_some()
-    }
-
     /// Spends a token on an extra request (rule 5). Returns false if there is none, or if the
     /// operation has not `waited` long enough for the replica's delay.
     fn try_spend_token(&mut self, now: Time, waited: Duration) -> bool {
         if self.tokens < 1.0 {
             return false;
         }
-        if let Some(latency) = self.recent_latency(now)
-            && waited / TOKEN_FACTOR < latency - self.min_latency
-        {
-            return false;
+        if let Some(latency) = self.recent_latency(now) {
+            let delay = latency - self.min_latency;
+            if delay > waited / TOKEN_FACTOR {
+                return false;
+            }
         }
         self.tokens -= 1.0;
         true
+    }
+
+    fn earn_tokens(&mut self) {
+        self.tokens = MAX_TOKENS.min(self.tokens + TOKENS_PER_REQUEST);
     }
 
     /// Returns the latency of the newest reply, or `None` if the replica is silent.
@@ -236,6 +265,16 @@ impl SentRequests {
             Some((_, sent_at)) => *sent_at,
             None => self.last_regular_at,
         }
+    }
+
+    fn restart_wait(&mut self, now: Time, replica: NodeId) {
+        self.extra.retain(|(node, _)| *node != replica);
+        self.extra.push((replica, now));
+    }
+
+    fn restart_all_waits(&mut self, now: Time) {
+        self.last_regular_at = now;
+        self.extra.clear();
     }
 }
 

@@ -1,6 +1,6 @@
 //! The data directory of a session.
 //!
-//! Commands such as `back` rebuild the cluster in a [replay](super::replay): they restore the
+//! Commands such as `back` rebuild the cluster in a [replay](mod@super::replay): they restore the
 //! *snapshot*, the files with which the session began, and run the earlier commands again.
 //!
 //! That replaces all files of the directory, so it runs inside a *[`rewrite`]*, after which even a

@@ -2,18 +2,18 @@
 //! move the cursor, and *replay* the entries before it on a new cluster.
 //!
 //! ```text
-//!                        cursor
-//! entries:  put a  put b   |   del a  kill node1     <- undone; `redo` replays them
-//! detour:                  +-- back 2  get a         <- typed since; `redo` drops them
+//!               done     cursor      undone
+//! entries:  put a  put b   |   del a  kill node1     <- `redo` replays the undone entries
+//! detour:                  +-- back 2  get a         <- and drops the detour
 //! ```
 //!
 //! While there are undone entries, new entries go to the *detour*, so that the user can look around
-//! and still `redo`. The cluster has run the *past*: the entries before the cursor, and then the
-//! detour. The next command that [changes](Impact::Change) the cluster discards the undone entries,
-//! and the detour takes their place.
+//! and still `redo`. The cluster has run the *past*: the done entries, and then the detour. The
+//! next command that [changes](Impact::Change) the cluster discards the undone entries, and the
+//! detour takes their place.
 //!
-//! A `goto` to a time in the middle of a command leaves that command undone, and starts the detour
-//! with a copy of it that [stops](Stop) at that time.
+//! `goto` can also put copies of undone entries into the detour. To reach a time in the middle of a
+//! command, it undoes that command, and adds a copy of it that [stops](Stop) at that time.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -42,12 +42,12 @@ pub struct Journal {
     pub inputs: Inputs,
 }
 
-/// A statement, or a paragraph of text between statements.
+/// A command, valid or not, or a paragraph of text between commands.
 #[derive(Clone, Default)]
 pub struct Entry {
     /// Identifies the entry and its copies.
     pub id: u64,
-    /// The statement. A paragraph has none.
+    /// The command as it was typed. A paragraph has none.
     pub typed: Option<Typed>,
     pub action: Action,
     /// `None` if the action runs to its end.
@@ -68,7 +68,7 @@ pub enum Action {
     Execute(Command, Effect),
     /// Sends the reads of a `dump`, but writes no file.
     ReadAll(RequestOptions),
-    /// Spoils the transaction that a refused statement belonged to, so that it cannot commit.
+    /// Spoils the transaction that a refused command belonged to, so that it cannot commit.
     Spoil(LostStep),
     /// `config vnodes`. The last of these decides the ring of the whole replay.
     SetVnodes(u16),
@@ -139,7 +139,7 @@ pub struct RingShape {
 }
 
 impl Journal {
-    /// Returns the entries that the cluster has run.
+    /// Returns the entries that the cluster has run: the done ones, and then the detour.
     pub fn past(&self) -> impl DoubleEndedIterator<Item = &Entry> + Clone {
         self.done().iter().chain(&self.detour)
     }
@@ -152,6 +152,10 @@ impl Journal {
     /// Returns the entries after the cursor.
     pub fn undone(&self) -> &[Entry] {
         &self.entries[self.cursor..]
+    }
+
+    pub fn cursor(&self) -> usize {
+        self.cursor
     }
 
     pub fn checkpoint(&self) -> usize {
@@ -181,7 +185,7 @@ impl Journal {
 
     /// Describes what `redo` would restore, if anything.
     pub fn describe_undone(&self) -> Option<String> {
-        let first = self.undone().iter().find(|entry| entry.outcome.impact > Impact::None)?;
+        let first = self.undone().iter().find(|entry| entry.had_effect())?;
         Some(match missing_commands(self.undone(), &self.detour).len() {
             // A `goto` has stopped the only undone command, so the detour has a copy of it.
             0 => format!("the rest of `{}`", first.short_text()),
@@ -214,8 +218,8 @@ impl Journal {
         self.checkpoint = self.cursor;
     }
 
-    /// Adopts a replayed `past`: the entries before `cursor` with their new outcomes, then the
-    /// detour.
+    /// Moves the cursor after a replay of `past`. `past[..cursor]` replaces the done entries, since
+    /// it has their new outcomes, and the rest of `past` becomes the detour.
     pub fn move_to(&mut self, cursor: usize, mut past: Vec<Entry>) {
         self.detour = past.split_off(cursor);
         self.entries.splice(..cursor, past);
@@ -226,7 +230,7 @@ impl Journal {
 
 /// Returns the text of the `entries` that had an effect.
 pub fn command_texts<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<String> {
-    let commands = entries.into_iter().filter(|entry| entry.outcome.impact > Impact::None);
+    let commands = entries.into_iter().filter(|entry| entry.had_effect());
     commands.map(|entry| entry.text().to_owned()).collect()
 }
 
@@ -247,6 +251,15 @@ impl Entry {
     /// Returns a copy that counts as never run, so that a replay gives it a new outcome.
     pub fn without_outcome(&self) -> Entry {
         Entry { outcome: Outcome::default(), ..self.clone() }
+    }
+
+    /// Returns false for a paragraph.
+    pub fn is_command(&self) -> bool {
+        self.typed.is_some()
+    }
+
+    pub fn had_effect(&self) -> bool {
+        self.outcome.impact > Impact::None
     }
 
     pub fn text(&self) -> &str {

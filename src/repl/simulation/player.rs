@@ -1,10 +1,12 @@
 //! Runs journal entries on a cluster. A typed command and its replay take the same path, so they
 //! have the same effects and make the same recording.
 //!
-//! The [journal](super::journal) has an [`Entry`] for each statement of the session. To go back in
-//! time, the session replays the entries on a new cluster. Playing an entry has three steps:
+//! The [journal](super::journal) has an [`Entry`] for each command of the session.
+//! [`Player::play_command`] runs a command that the user has just typed. [`Player::play`] runs any
+//! entry, as in a replay. Both take three steps:
 //!
-//! 1. [`Player::begin`] tells the cluster where to stop, if Ctrl-C or `goto` cut the entry short.
+//! 1. [`Player::begin`] tells the cluster where to stop, if the entry has a [`Stop`]. A new entry
+//!    has none. It gets one if Ctrl-C interrupts it, so that its replays stop at the same point.
 //! 2. The entry's action runs. Its [`Impact`] notes how much it has affected the cluster.
 //! 3. [`Player::end`] completes the entry's outcome, and *narrates* the response: it adds the
 //!    response to the recording of the session, if there is one.
@@ -143,7 +145,7 @@ impl Player {
             }
         };
         let elapsed = self.cluster.now().since(entry.outcome.began);
-        let is_cut_off = entry.stop == Some(Stop::After(elapsed));
+        let is_stopped_by_goto = entry.stop == Some(Stop::After(elapsed));
 
         // A write returns at its quorum, but its report also names the replicas that came later.
         self.cluster.await_effects();
@@ -166,8 +168,8 @@ impl Player {
             entry.stop = self.replay_stop(command);
         }
 
-        // A command that `goto` has cut off has no response to record.
-        let response = if is_cut_off { None } else { Some(&result) };
+        // A command that `goto` has stopped has no response to record.
+        let response = if is_stopped_by_goto { None } else { Some(&result) };
         self.end(entry, response);
         result
     }
@@ -209,7 +211,7 @@ impl Player {
         self.cluster.session().stop_poll().map(Stop::Poll)
     }
 
-    /// Starts an entry, and narrates its statement. The entry's [`Stop`] applies only if `may_stop`
+    /// Starts an entry, and narrates its command. The entry's [`Stop`] applies only if `may_stop`
     /// is set.
     pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
         if let Some(typed) = &entry.typed {
@@ -235,7 +237,7 @@ impl Player {
         let event_hash = self.cluster.inspect().event_hash();
         entry.outcome.fingerprint = Some(Fingerprint { ring: self.ring(), event_hash });
 
-        let ended = self.take_ended();
+        let reports = self.take_ended();
         if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
             return;
         }
@@ -247,7 +249,7 @@ impl Player {
         } else if let Some(result) = result {
             self.narrate(|cluster| Narration::from_result(result, cluster));
         }
-        self.report(ended);
+        self.report(reports);
     }
 
     /// Takes the reports of background work that has finished: requests that `goto` left in flight,
@@ -283,9 +285,9 @@ impl Player {
         ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
 
-    /// Narrates the `ended` reports, and queues them to be shown.
-    pub fn report(&mut self, ended: Vec<Report>) {
-        for report in ended {
+    /// Narrates the reports from [`Player::take_ended`], and queues them to be shown.
+    pub fn report(&mut self, reports: Vec<Report>) {
+        for report in reports {
             if let Report::Ended(_, result) = &report {
                 self.narrate(|cluster| Narration::from_result(result, cluster));
             }

@@ -1,21 +1,27 @@
-//! `back`, `goto`, `redo` and `config vnodes`. Each chooses a new past from the journal, and
-//! replays it.
+//! Time travel: `back`, `goto`, `redo` and `config vnodes`.
 //!
-//! Nothing is ever reversed. The *past* is the list of entries that the cluster has run (see the
-//! [journal](super::journal)), and a new cluster that runs a shorter or longer list arrives at the
-//! wanted state. `back` and `redo` count only *changes*, and take the reads between them along:
+//! Nothing is ever reversed. Each command chooses a list of entries from the
+//! [journal](super::journal), and [`Simulation::rebuild`] replays that list on a new cluster. The
+//! diagram leaves out the entries of the travel commands themselves.
 //!
 //! ```text
-//! past:          put a | get a | put b | get b
-//! after `back`:  put a | get a                   undone: put b | get b
+//!                                         cursor
+//!                 done                      v undone         detour
+//! at first        put a  get a  put b  get b|
+//! after `back`    put a  get a              | put b  get b
+//! after `get c`   put a  get a              | put b  get b   get c
+//! after `redo`    put a  get a  put b  get b|
 //! ```
 //!
-//! If the user now types `get a`, that entry joins the past as a *detour*: `redo` drops it, and
-//! continues from the *cursor*, where the undone entries begin.
+//! The *past* is what the present cluster has run: the done entries, and then the detour. `back`
+//! and `redo` count only [changes](is_change), and take the reads between them along. The entries
+//! before the *checkpoint*, such as those of a lesson, cannot be undone.
 //!
-//! The *checkpoint* is the number of entries at the start of the past that cannot be undone.
-//! `config vnodes` applies to the whole past: the last such entry decides the ring on which a
-//! replay starts.
+//! While the web page lets time run, its `advance` is missing from the journal, so all travel
+//! starts with [`Simulation::stop_time`]. [`Simulation::run`] does that for typed commands. The
+//! methods that the page or a lesson calls directly do it themselves.
+
+use std::iter;
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
@@ -40,7 +46,7 @@ impl Simulation {
             return Ok(self.travelled(Direction::Back, Vec::new()));
         }
 
-        let past = self.past().map_err(cannot_go_back)?;
+        let past = self.replayable_past().map_err(cannot_go_back)?;
         let changes = changes(&past, self.journal.checkpoint());
         let Some(&first_undone) = changes.iter().nth_back(count - 1) else {
             return Err(
@@ -55,7 +61,7 @@ impl Simulation {
     /// Goes back to `time`. The command that was running then stops there, or is undone if it
     /// cannot stop.
     pub(super) fn go_back_to(&mut self, time: Time, progress: &mut dyn Progress) -> CommandResult {
-        let past = self.past().map_err(cannot_go_back)?;
+        let past = self.replayable_past().map_err(cannot_go_back)?;
         if time < self.earliest() {
             let time = duration_literal(time.since_start());
             let earliest = duration_literal(self.earliest().since_start());
@@ -66,8 +72,8 @@ impl Simulation {
             return Err(cannot_go_back(ReplayError::impossible(why, remedy)));
         }
 
-        let end = past.partition_point(|entry| entry.outcome.began < time);
-        self.undo_after(&past, end, time, progress).map_err(cannot_go_back)?;
+        let begun_count = past.partition_point(|entry| entry.outcome.began < time);
+        self.undo_after(&past, begun_count, time, progress).map_err(cannot_go_back)?;
         Ok(self.went_back(&past))
     }
 
@@ -79,11 +85,14 @@ impl Simulation {
         }
 
         let undone = self.journal.undone();
+        if undone.is_empty() {
+            let requested = count.unwrap_or(1);
+            return Err(UsageError::NothingToRedo { requested, available: 0 }.into());
+        }
         let changes = changes(undone, 0);
         // If `goto` has undone only reads, they count as one change, so that they can be redone.
-        let available = if undone.is_empty() { 0 } else { changes.len().max(1) };
-        // Ask for at least one change, so that a plain `redo` fails if nothing is undone.
-        let count = count.unwrap_or(available).max(1);
+        let available = changes.len().max(1);
+        let count = count.unwrap_or(available);
         if count > available {
             return Err(UsageError::NothingToRedo { requested: count, available }.into());
         }
@@ -96,16 +105,19 @@ impl Simulation {
             None => undone,
         };
         let commands = command_texts(redone);
-        let past = [self.journal.done(), redone].concat();
-        self.rebuild(self.config_for(&past), past.len(), past, progress)
+        // The new past leaves out the detour.
+        let new_past = [self.journal.done(), redone].concat();
+        let cursor = new_past.len();
+        self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
             .map_err(|error| error.trying_to("redo"))?;
         Ok(self.travelled(Direction::Forward, commands))
     }
 
     /// Refuses time travel while the user is in a transaction whose `begin` failed in the detour.
     ///
-    /// Such a transaction stays open so that its steps fail too. Time travel could drop the `begin`
-    /// with the detour, and the remaining steps would then run as separate requests.
+    /// Take `back; begin; put a 1; redo; put b 2; commit`, where `begin` fails. It still opens a
+    /// transaction, which refuses all steps. But `redo` would drop that `begin` with the detour,
+    /// and `put b 2` would then take effect on its own.
     fn check_may_travel(&self) -> Result<(), ReplayError> {
         if let Some(begin) = self.journal.failed_begin()
             && self.cluster().transactions().failed_step().is_some()
@@ -174,24 +186,21 @@ impl Simulation {
         time: Time,
     ) -> Result<Option<String>, CommandError> {
         self.stop_time();
-        let past = self.past().map_err(cannot_go_back)?;
+        let past = self.replayable_past().map_err(cannot_go_back)?;
 
-        // Find the first entry after that point. A long recording has dropped its first commands,
-        // so count from the end. Entries that are only text are not commands.
+        // A long recording has dropped its first commands, so count from the end.
         let later_commands = self.count_recorded_commands().saturating_sub(commands);
-        let statements: Vec<usize> =
-            (0..past.len()).filter(|index| past[*index].typed.is_some()).collect();
-        let first_later = statements.len().saturating_sub(later_commands);
-        let end = statements.get(first_later).copied().unwrap_or(past.len());
+        let begun_count = start_of_last_commands(&past, later_commands);
 
         let time = time.max(self.earliest());
         let has_undone =
-            self.undo_after(&past, end, time, &mut NoProgress).map_err(cannot_go_back)?;
+            self.undo_after(&past, begun_count, time, &mut NoProgress).map_err(cannot_go_back)?;
         if !has_undone {
             return Ok(None);
         }
-        let kept = self.journal.past().filter(|entry| entry.typed.is_some()).count();
-        let dropped = statements.len() - kept;
+        let commands_before = past.iter().filter(|entry| entry.is_command()).count();
+        let commands_now = self.journal.past().filter(|entry| entry.is_command()).count();
+        let dropped = commands_before - commands_now;
 
         // If the last command was stopped halfway, add a `goto` entry that shows where. The entry
         // has no action, because the stopped command itself remembers when to stop.
@@ -219,21 +228,24 @@ impl Simulation {
         self.journal.set_checkpoint();
     }
 
-    /// Discards the commands since the checkpoint. Returns true if any of them had an effect.
+    /// Goes back to the checkpoint, and leaves nothing to redo. If no command since the checkpoint
+    /// had an effect, those commands stay in the past, and this returns false.
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
         self.stop_time();
-        let mut past = self.past().map_err(cannot_go_back)?;
+        let mut past = self.replayable_past().map_err(cannot_go_back)?;
         let since_checkpoint = past.split_off(self.journal.checkpoint());
-        let has_changed = !command_texts(&since_checkpoint).is_empty();
+        let has_changed = since_checkpoint.iter().any(Entry::had_effect);
         if has_changed {
-            self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress)
+            let cursor = past.len();
+            self.rebuild(self.config_for(&past), cursor, past, &mut NoProgress)
                 .map_err(cannot_go_back)?;
         }
         self.journal.discard_undone();
         Ok(has_changed)
     }
 
-    /// Replays the session with another number of virtual nodes.
+    /// `config vnodes`: replays the session with another number of virtual nodes. The caller adds
+    /// the command to the journal, where [`Self::config_for`] finds it and `back` can undo it.
     pub(super) fn set_vnodes(&mut self, vnodes: u16, progress: &mut dyn Progress) -> CommandResult {
         let old = self.player.ring();
         let share_before = largest_share(self.cluster());
@@ -249,7 +261,8 @@ impl Simulation {
         })
     }
 
-    /// Replays the session as if kvsim had been started with this ring. Returns notes on the
+    /// Replays the session on the ring of the page's sliders. Unlike `config vnodes`, this changes
+    /// the initial configuration, as if kvsim had been started with that ring. Returns notes on the
     /// results that differ.
     pub fn restart_with(&mut self, vnodes: u16, replicas: u8) -> Result<Vec<String>, CommandError> {
         self.stop_time();
@@ -272,7 +285,7 @@ impl Simulation {
     }
 
     /// Returns a copy of the past. Fails if the journal has not kept all that a replay needs.
-    pub(super) fn past(&self) -> Result<Vec<Entry>, ReplayError> {
+    pub(super) fn replayable_past(&self) -> Result<Vec<Entry>, ReplayError> {
         if self.journal.is_full() {
             let why =
                 format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
@@ -285,7 +298,8 @@ impl Simulation {
         Ok(self.journal.past().cloned().collect())
     }
 
-    /// Returns the configuration with which a replay of `past` starts.
+    /// Returns the configuration with which a replay of `past` starts. The last `config vnodes` in
+    /// `past` applies from the very beginning.
     pub(super) fn config_for(&self, past: &[Entry]) -> ClusterConfig {
         let vnodes =
             past.iter().rev().find_map(Entry::vnodes).unwrap_or(self.initial_config.vnodes);
@@ -300,48 +314,56 @@ impl Simulation {
         }
     }
 
-    /// Undoes `past[end..]`, and whatever the earlier entries did after `time`. Returns false if
-    /// there is nothing to undo.
+    /// Goes back to the point at `time` where `begun_count` entries of `past` had begun. The time
+    /// alone would be ambiguous, because an entry may take no time. Returns false if there is
+    /// nothing to undo.
+    ///
+    /// ```text
+    ///                                  v time
+    /// past:      | put a | put b | advance 5s | put c |     begun_count = 3
+    /// new past:  | put a | put b | adv.|                    kept_count = 2, then a stopped copy
+    /// ```
     fn undo_after(
         &mut self,
         past: &[Entry],
-        end: usize,
+        begun_count: usize,
         time: Time,
         progress: &mut dyn Progress,
     ) -> Result<bool, ReplayError> {
-        // Entries that had ended by `time` stay whole, as do all before the checkpoint.
-        let ended_count = past[..end].partition_point(|entry| entry.outcome.ended <= time);
+        // Keep the entries that had also ended by `time`, and at least those before the checkpoint.
+        let ended_count = past[..begun_count].partition_point(|entry| entry.outcome.ended <= time);
         let kept_count = ended_count.max(self.journal.checkpoint());
-        let Some(first_undone) = past.get(kept_count) else { return Ok(false) };
+        let Some(undone @ [first_undone, ..]) = past.get(kept_count..) else { return Ok(false) };
 
         // Undoing a `config vnodes` would replay the past on another ring, where commands take
-        // different times and `time` is a different point. So repeat the last one in the detour.
-        let last_set_vnodes = past[kept_count..].iter().rfind(|entry| entry.vnodes().is_some());
-        let set_vnodes = last_set_vnodes.map(Entry::without_outcome);
+        // different times and `time` is a different point. So a copy of the last one stays.
+        let vnodes_copy =
+            undone.iter().rfind(|entry| entry.vnodes().is_some()).map(Entry::without_outcome);
 
         // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
         let began = first_undone.outcome.began;
-        let was_running = kept_count < end && began < time;
+        let was_running = kept_count < begun_count && began < time;
         if was_running {
             let stop = Some(Stop::After(time.since(began)));
-            let mut detour = vec![Entry { stop, ..first_undone.without_outcome() }];
-            detour.extend(set_vnodes.clone());
-            match self.undo(past, kept_count, detour, progress) {
+            let stopped_copy = Entry { stop, ..first_undone.without_outcome() };
+            let copies = iter::once(stopped_copy).chain(vnodes_copy.clone());
+            match self.undo(past, kept_count, copies, progress) {
                 Ok(()) => return Ok(true),
                 Err(ReplayError::CannotStop) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.undo(past, kept_count, set_vnodes, progress)?;
+        self.undo(past, kept_count, vnodes_copy, progress)?;
         Ok(true)
     }
 
-    /// Undoes `past[kept_count..]`, by replaying the entries before it and then `detour`.
+    /// Undoes `past[kept_count..]`, by replaying the entries before it. The replay ends with the
+    /// given `copies` of undone entries, which go to the detour.
     fn undo(
         &mut self,
         past: &[Entry],
         kept_count: usize,
-        detour: impl IntoIterator<Item = Entry>,
+        copies: impl IntoIterator<Item = Entry>,
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
         self.check_may_travel()?;
@@ -354,10 +376,9 @@ impl Simulation {
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
 
-        let new_past: Vec<_> = past[..kept_count].iter().cloned().chain(detour).collect();
+        let new_past: Vec<_> = past[..kept_count].iter().cloned().chain(copies).collect();
         // An undo never moves the cursor forward: kept entries of an earlier detour stay a detour.
-        let old_cursor = self.journal.done().len();
-        let cursor = kept_count.min(old_cursor);
+        let cursor = kept_count.min(self.journal.cursor());
         self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
     }
 
@@ -377,10 +398,10 @@ impl Simulation {
             )));
         }
 
-        let past = self.past().map_err(refusal)?;
+        let past = self.replayable_past().map_err(refusal)?;
         let old_results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
         let config = ClusterConfig { vnodes, replicas, ..self.initial_config.clone() };
-        self.rebuild(config, self.journal.done().len(), past, progress).map_err(refusal)?;
+        self.rebuild(config, self.journal.cursor(), past, progress).map_err(refusal)?;
 
         let mut differences =
             self.journal.past().zip(old_results).filter_map(|(entry, old)| difference(entry, old));
@@ -431,6 +452,12 @@ impl Simulation {
 /// Returns the indices of the entries that `back` and `redo` count, from `first` on.
 fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
     (first..entries.len()).filter(|index| is_change(&entries[*index])).collect()
+}
+
+/// Returns the index of the entry with which the last `count` commands of `past` begin.
+fn start_of_last_commands(past: &[Entry], count: usize) -> usize {
+    let newest_first = (0..past.len()).rev().filter(|index| past[*index].is_command());
+    newest_first.take(count).last().unwrap_or(past.len())
 }
 
 /// Returns true for an entry that changed something or tried to, such as a write that failed.

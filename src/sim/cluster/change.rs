@@ -1,24 +1,25 @@
 //! Tracks ring changes from outside the nodes, for progress, reports and errors.
 //!
-//! The leader's [agent](kvsim_core::protocol::agent) runs one change at a time while client
-//! operations continue. A [task](LeaderTask) that the leader starts by itself also counts as a
-//! change. If the leader dies, its successor resumes at the stage in the newest committed topology.
-//! If there is no stage, the change has completed or aborted, and either way the ring is intact
-//! (invariant MOVE-4).
+//! A *change* is a join, a removal, a repair, a *clear* of all data, or a [task](LeaderTask) that
+//! the leader starts by itself. The leader's [agent](kvsim_core::protocol::agent) runs one at a
+//! time while client operations continue. The [`ChangeLog`] follows it:
 //!
-//! An operator's command runs as a *job* (`admin/job.rs`), which waits here for the result of its
-//! change. Besides joins and removals, a change can be a repair, or a *clear* of all data.
+//! 1. [`begin`](ChangeLog::begin) gives an operator's command to the leader. The command's *job*
+//!    (`admin/job.rs`) then waits for the result.
+//! 2. [`end`](ChangeLog::end) delivers the result when the leader reports the outcome.
 //!
-//! A node that has left the ring stays up until it has replied to its clients, so a removal fails
-//! no requests. Meanwhile the node is *retiring*.
+//! # The end of a removal
+//! Removed nodes stay up until they have replied to their clients, so a removal fails no requests.
+//! Meanwhile they are *retiring*. `end` thus returns a [`Removal`] instead, and `dispatch.rs`:
 //!
-//! The [`ChangeLog`] follows a change through these calls:
+//! 3. Tells the nodes to leave, and calls [`begin_retirement`](ChangeLog::begin_retirement).
+//! 4. Calls [`try_end_retirement`](ChangeLog::try_end_retirement) until their clients are answered
+//!    and the new topology is durable. That call then stops the nodes and delivers the result.
 //!
-//! 1. [`begin`](ChangeLog::begin) gives an operator's command to the leader.
-//! 2. [`take_over`](ChangeLog::take_over) passes the change to each new leader.
-//! 3. [`end`](ChangeLog::end) delivers the result, except for a complete removal.
-//! 4. For a removal, [`retire`](ChangeLog::retire) prepares the report, and
-//!    [`finish_retirement`](ChangeLog::finish_retirement) delivers it once the nodes have stopped.
+//! # A new leader
+//! If the leader dies, its successor resumes at the stage in the newest committed topology. If
+//! there is no stage, the change has completed or aborted, and either way the ring is intact
+//! (invariant MOVE-4). [`take_over`](ChangeLog::take_over) finds out which case applies.
 
 pub(super) mod progress;
 
@@ -93,58 +94,39 @@ pub(super) struct Removal {
 }
 
 impl ChangeLog {
-    pub(super) fn running_origin(&self) -> Option<&ChangeOrigin> {
-        self.running.as_ref().map(|running| &running.origin)
-    }
+    /// Gives a job's command to an idle leader. The caller must then handle the leader's outputs.
+    pub(super) fn begin(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        leader: NodeId,
+        waiter: ChangeWaiter,
+    ) {
+        let admitted =
+            world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
+        let (id, request) = match admitted.unwrap_or(Err(Rejection::NotLeader(None))) {
+            Ok(started) => started,
+            Err(rejection) => {
+                self.send_result(waiter, Err(world.hosts.rejected(rejection)));
+                self.stop_former_members(world, observers);
+                return;
+            }
+        };
 
-    /// Shows a message to the tracker of the running change, if it is a request of that change.
-    pub(super) fn on_arrival(&mut self, envelope: &Envelope, now: Time) {
-        if let Body::Request(request) = &envelope.body
-            && let RequestId::Change { change, .. } = envelope.request_id
-            && let Some(running) = &mut self.running
-            && running.id == change
-            && let Some(tracker) = &mut running.tracker
-        {
-            tracker.on_request(envelope.to, request, now);
+        // Record the change now, before the caller handles the leader's first requests and events.
+        let tracker = track(world, &request);
+        let origin = ChangeOrigin::Operator(request);
+        let change = ObservedChange {
+            tracker,
+            waiter: Some(waiter),
+            ..ObservedChange::new(id, leader, origin, world.now)
+        };
+        if change.is_removal() {
+            for node in change.nodes() {
+                observers.observe(world, Observation::Leaving(node));
+            }
         }
-    }
-
-    /// Keeps the progress of a change whose leader gives it up or dies.
-    pub(super) fn on_abandoned(&mut self, id: ChangeId, moved: TransferStats, percent: u8) {
-        if let Some(running) = &mut self.running
-            && running.id == id
-        {
-            running.moved_before.add_earlier(moved);
-            running.percent_before = percent;
-        }
-    }
-
-    /// Gives the result of a change to its job, if the operator has asked for the change.
-    fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
-        if let Some(waiter) = change.waiter {
-            self.send_result(waiter, result);
-        }
-    }
-
-    fn send_result(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
-        // Sending fails if the job has been dropped, as after a timeout or an interrupt.
-        if let Err(SendError(result)) = waiter.reply.send(result) {
-            self.keep_unclaimed(waiter.command, result);
-        }
-    }
-
-    /// Returns the running change, or else the removal whose nodes are retiring.
-    fn current(&self) -> Option<&ObservedChange> {
-        if self.running.is_some() {
-            return self.running.as_ref();
-        }
-        self.retiring.as_ref().map(|(change, _)| change)
-    }
-
-    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
-    /// stopped.
-    pub(super) fn is_idle(&self) -> bool {
-        self.current().is_none() && self.retry.is_none() && !self.awaits_durable_topology
+        self.running = Some(change);
     }
 
     /// Follows a task that the leader has started by itself.
@@ -162,55 +144,172 @@ impl ChangeLog {
         }
     }
 
-    pub(super) fn keep_unclaimed(
-        &mut self,
-        command: AdminCommand,
-        result: Result<AdminResult, Error>,
-    ) {
-        self.unclaimed = Some((command, result));
+    /// Shows a message to the tracker of the running change, if it is a request of that change.
+    pub(super) fn on_arrival(&mut self, envelope: &Envelope, now: Time) {
+        if let Body::Request(request) = &envelope.body
+            && let RequestId::Change { change, .. } = envelope.request_id
+            && let Some(running) = &mut self.running
+            && running.id == change
+            && let Some(tracker) = &mut running.tracker
+        {
+            tracker.on_request(envelope.to, request, now);
+        }
     }
 
-    pub(super) fn take_unclaimed(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
-        self.unclaimed.take()
+    pub(super) fn take_running(&mut self, id: ChangeId) -> Option<ObservedChange> {
+        self.running.take_if(|running| running.id == id)
     }
 
-    pub(super) fn take_tasks(&mut self) -> BTreeMap<LeaderTask, ChangeOutcome> {
-        mem::take(&mut self.tasks)
-    }
-
-    /// Gives a job's command to an idle leader. The caller must then handle the leader's outputs.
-    pub(super) fn begin(
+    /// Ends a change, and delivers its result. A complete removal is returned instead: the caller
+    /// must tell its nodes to leave, and then pass it to [`ChangeLog::begin_retirement`].
+    pub(super) fn end(
         &mut self,
         world: &mut World,
         observers: &mut Observers,
-        leader: NodeId,
-        waiter: ChangeWaiter,
-    ) {
-        let admitted =
-            world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
-        let (id, change) = match admitted.unwrap_or(Err(Rejection::NotLeader(None))) {
-            Ok((id, change)) => (id, change),
-            Err(rejection) => {
-                self.send_result(waiter, Err(world.hosts.rejected(rejection)));
-                self.stop_former_members(world, observers);
-                return;
-            }
-        };
+        mut change: ObservedChange,
+        mut outcome: ChangeOutcome,
+    ) -> Option<Removal> {
+        if let ChangeOutcome::Complete(moved) = &mut outcome {
+            moved.add_earlier(mem::take(&mut change.moved_before));
+        }
+        let ObservedChange { leader, started, .. } = change;
+        let origin = change.origin.clone();
+        observers.observe(
+            world,
+            Observation::ChangeEnded { leader, origin: &origin, outcome: &outcome, started },
+        );
 
-        // Record the change now, before the caller handles the leader's first requests and events.
-        let tracker = track(world, &change);
-        let origin = ChangeOrigin::Operator(change);
-        let change = ObservedChange {
-            tracker,
-            waiter: Some(waiter),
-            ..ObservedChange::new(id, leader, origin, world.now)
-        };
-        if change.is_removal() {
-            for node in change.nodes() {
-                observers.observe(world, Observation::Leaving(node));
+        match origin {
+            ChangeOrigin::Operator(request) => match change.check_outcome(world, &request, outcome)
+            {
+                Ok(moved) if change.is_removal() => {
+                    return Some(Removal::new(world, observers, change, moved));
+                }
+                Ok(moved) => {
+                    let result = change.result(world, observers, &request, &moved);
+                    self.deliver(change, Ok(result));
+                }
+                Err(error) => self.deliver(change, Err(error)),
+            },
+            ChangeOrigin::Task(task) => {
+                self.tasks.insert(task, outcome);
+            }
+            // No job waits for this change.
+            ChangeOrigin::Resumed => {}
+        }
+
+        self.stop_former_members(world, observers);
+        None
+    }
+
+    /// Gives the result of a change to its job, if the operator has asked for the change.
+    fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
+        if let Some(waiter) = change.waiter {
+            self.send_result(waiter, result);
+        }
+    }
+
+    fn send_result(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
+        // Sending fails if the job has been dropped, as after a timeout or an interrupt.
+        if let Err(SendError(result)) = waiter.reply.send(result) {
+            self.keep_unclaimed(waiter.command, result);
+        }
+    }
+
+    /// Prepares the report of a removal, and keeps it until the nodes have stopped.
+    pub(super) fn begin_retirement(
+        &mut self,
+        world: &World,
+        observers: &mut Observers,
+        mut removal: Removal,
+    ) {
+        let Some(tracker) = &mut removal.change.tracker else { return };
+        let mut report =
+            move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
+        observers.observe(world, Observation::Moved { tracker, report: &report });
+
+        for host in world.hosts.values() {
+            if host.is_recovering() && !host.is_retiring {
+                let note =
+                    format!("{} serves no reads until the leader has restored it", host.name);
+                report.notes.push(note);
             }
         }
-        self.running = Some(change);
+        self.retiring = Some((removal.change, report));
+    }
+
+    /// Stops the retiring nodes and delivers the report of their removal. Returns false if there is
+    /// no such removal, a client still waits for one of the nodes, or the topology is not durable.
+    pub(super) fn try_end_retirement(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+    ) -> bool {
+        let Some((change, _)) = &self.retiring else { return false };
+        let has_clients = |node| world.clients.coordinated_by(node).next().is_some();
+        if change.nodes().into_iter().any(has_clients) {
+            return false;
+        }
+
+        let Some(notes) = self.stop_former_members(world, observers) else { return false };
+        if let Some((change, mut report)) = self.retiring.take() {
+            report.notes.extend(notes);
+            report.notes.extend(world.dir.directory.take_notes());
+            report.took = world.now.duration_since(change.started);
+            self.deliver(change, Ok(AdminResult::Removed(report)));
+        }
+        true
+    }
+
+    /// Stops the nodes that are out of the ring, and returns notes for the operator.
+    ///
+    /// A leader that has finished its predecessor's change may hold the new topology only in
+    /// memory. A power loss would take it back to the old topology, where it needs the former
+    /// members' votes. So until a member has fsynced the new topology, this stops no node and
+    /// returns `None`. The cluster then tries again after each WAL commit.
+    fn stop_former_members(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+    ) -> Option<Vec<String>> {
+        let topology = &world.topology;
+        self.awaits_durable_topology = world.hosts.ids().any(|id| topology.has_removed(*id))
+            && !topology.nodes().is_empty()
+            && !world.is_topology_durable();
+        if self.awaits_durable_topology {
+            return None;
+        }
+        Some(world.remove_former_members(observers))
+    }
+
+    pub(super) fn awaits_durable_topology(&self) -> bool {
+        self.awaits_durable_topology
+    }
+
+    /// Stops the nodes that are out of the ring, unless a change is in progress.
+    pub(super) fn clean_up(&mut self, world: &mut World, observers: &mut Observers) {
+        if self.current().is_none() {
+            self.stop_former_members(world, observers);
+        }
+    }
+
+    /// Finds a node that is about to die, and saves the progress of a change that it leads.
+    pub(super) fn prepare_crash(&mut self, world: &World, name: &str) -> Result<NodeId, Error> {
+        let id = world.hosts.find_running(name)?;
+        if let Some((change, machine)) = world.hosts.agent(id).and_then(Agent::change) {
+            self.on_abandoned(change, machine.moved().clone(), machine.percent());
+        }
+        Ok(id)
+    }
+
+    /// Keeps the progress of a change whose leader gives it up or dies.
+    pub(super) fn on_abandoned(&mut self, id: ChangeId, moved: TransferStats, percent: u8) {
+        if let Some(running) = &mut self.running
+            && running.id == id
+        {
+            running.moved_before.add_earlier(moved);
+            running.percent_before = percent;
+        }
     }
 
     /// Decides what becomes of the running change under a new `leader`. `resumed` is the new id of
@@ -269,38 +368,8 @@ impl ChangeLog {
         None
     }
 
-    /// Stops the nodes that are out of the ring, and returns notes for the operator.
-    ///
-    /// A leader that has finished its predecessor's change may hold the new topology only in
-    /// memory. A power loss would take it back to the old topology, where it needs the former
-    /// members' votes. So until a member has fsynced the new topology, this stops no node and
-    /// returns `None`. [`ChangeLog::on_commit`] then tries again.
-    fn stop_former_members(
-        &mut self,
-        world: &mut World,
-        observers: &mut Observers,
-    ) -> Option<Vec<String>> {
-        let topology = &world.topology;
-        self.awaits_durable_topology = world.hosts.ids().any(|id| topology.has_removed(*id))
-            && !topology.nodes().is_empty()
-            && !world.is_topology_durable();
-        if self.awaits_durable_topology {
-            return None;
-        }
-        Some(world.remove_former_members(observers))
-    }
-
-    /// Finds a node that is about to die, and saves the progress of a change that it leads.
-    pub(super) fn prepare_crash(&mut self, world: &World, name: &str) -> Result<NodeId, Error> {
-        let id = world.hosts.find_running(name)?;
-        if let Some((change, machine)) = world.hosts.agent(id).and_then(Agent::change) {
-            self.on_abandoned(change, machine.moved().clone(), machine.percent());
-        }
-        Ok(id)
-    }
-
     /// Takes the repair that was lost with its leader, if the present leader is idle.
-    pub(super) fn take_retry(&mut self, world: &World) -> Option<(NodeId, ChangeWaiter)> {
+    pub(super) fn take_lost_repair(&mut self, world: &World) -> Option<(NodeId, ChangeWaiter)> {
         if self.running.is_some() || world.topology.stage().is_some() {
             return None;
         }
@@ -311,113 +380,36 @@ impl ChangeLog {
         Some((leader, self.retry.take()?))
     }
 
-    pub(super) fn take_running(&mut self, id: ChangeId) -> Option<ObservedChange> {
-        self.running.take_if(|running| running.id == id)
+    /// Returns the running change, or else the removal whose nodes are retiring.
+    fn current(&self) -> Option<&ObservedChange> {
+        let retiring = self.retiring.as_ref().map(|(change, _)| change);
+        self.running.as_ref().or(retiring)
     }
 
-    /// Ends a change, and delivers its result. A complete removal is returned instead: the caller
-    /// must tell its nodes to leave, and then pass it to [`ChangeLog::retire`].
-    pub(super) fn end(
-        &mut self,
-        world: &mut World,
-        observers: &mut Observers,
-        mut change: ObservedChange,
-        mut outcome: ChangeOutcome,
-    ) -> Option<Removal> {
-        if let ChangeOutcome::Complete(moved) = &mut outcome {
-            moved.add_earlier(mem::take(&mut change.moved_before));
-        }
-        let ObservedChange { leader, started, .. } = change;
-        let origin = change.origin.clone();
-        observers.observe(
-            world,
-            Observation::ChangeEnded { leader, origin: &origin, outcome: &outcome, started },
-        );
-
-        match origin {
-            ChangeOrigin::Operator(request) => match change.check_outcome(world, &request, outcome)
-            {
-                Ok(moved) if change.is_removal() => {
-                    return Some(Removal::new(world, observers, change, moved));
-                }
-                Ok(moved) => {
-                    let result = change.result(world, observers, &request, &moved);
-                    self.deliver(change, Ok(result));
-                }
-                Err(error) => self.deliver(change, Err(error)),
-            },
-            ChangeOrigin::Task(task) => {
-                self.tasks.insert(task, outcome);
-            }
-            // No job waits for this change.
-            ChangeOrigin::Resumed => {}
-        }
-
-        self.stop_former_members(world, observers);
-        None
+    pub(super) fn running_origin(&self) -> Option<&ChangeOrigin> {
+        self.running.as_ref().map(|running| &running.origin)
     }
 
-    /// Prepares the report of a removal, which ends only when the leaving nodes have answered their
-    /// clients.
-    pub(super) fn retire(
+    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be
+    /// stopped.
+    pub(super) fn is_idle(&self) -> bool {
+        self.current().is_none() && self.retry.is_none() && !self.awaits_durable_topology
+    }
+
+    pub(super) fn keep_unclaimed(
         &mut self,
-        world: &World,
-        observers: &mut Observers,
-        mut removal: Removal,
+        command: AdminCommand,
+        result: Result<AdminResult, Error>,
     ) {
-        let Some(tracker) = &mut removal.change.tracker else { return };
-        let mut report =
-            move_report(world, tracker, &removal.moved, &removal.lost, removal.change.started);
-        observers.observe(world, Observation::Moved { tracker, report: &report });
-
-        for host in world.hosts.values() {
-            if host.is_recovering() && !host.is_retiring {
-                let note =
-                    format!("{} serves no reads until the leader has restored it", host.name);
-                report.notes.push(note);
-            }
-        }
-        self.retiring = Some((removal.change, report));
+        self.unclaimed = Some((command, result));
     }
 
-    /// Stops the nodes that have left the ring, once no client waits for them. Returns true if that
-    /// ends their removal.
-    pub(super) fn finish_retirement(
-        &mut self,
-        world: &mut World,
-        observers: &mut Observers,
-    ) -> bool {
-        let Some((change, _)) = &self.retiring else { return false };
-        let has_clients = |node| world.clients.coordinated_by(node).next().is_some();
-        if change.nodes().into_iter().any(has_clients) {
-            return false;
-        }
-
-        let Some(notes) = self.stop_former_members(world, observers) else { return false };
-        if let Some((change, mut report)) = self.retiring.take() {
-            report.notes.extend(notes);
-            report.notes.extend(world.dir.directory.take_notes());
-            report.took = world.now.duration_since(change.started);
-            self.deliver(change, Ok(AdminResult::Removed(report)));
-        }
-        true
+    pub(super) fn take_unclaimed(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
+        self.unclaimed.take()
     }
 
-    /// Handles the end of a WAL commit at some node. If it has made the topology durable, the nodes
-    /// that are out of the ring can stop. Returns true if that ends a removal.
-    pub(super) fn on_commit(&mut self, world: &mut World, observers: &mut Observers) -> bool {
-        if !self.awaits_durable_topology {
-            return false;
-        }
-        self.clean_up(world, observers);
-        self.finish_retirement(world, observers)
-    }
-
-    /// Stops the nodes that are out of the ring, unless a change is in progress.
-    pub(super) fn clean_up(&mut self, world: &mut World, observers: &mut Observers) {
-        if self.current().is_none() {
-            self.stop_former_members(world, observers);
-        }
+    pub(super) fn take_tasks(&mut self) -> BTreeMap<LeaderTask, ChangeOutcome> {
+        mem::take(&mut self.tasks)
     }
 }
 

@@ -10,11 +10,11 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
 use kvsim_core::types::{Key, NodeId};
 
-use super::change::ObservedChange;
+use super::Cluster;
+use super::change::{ObservedChange, Removal};
 use super::world::event::SimEvent;
 use super::world::host::is_in_own_topology;
 use super::world::observation::{Observation, Sink};
-use super::{Clients, Cluster};
 use crate::api::workload::WorkloadRequest;
 use crate::api::{AdminCommand, Error, KeyAction, RequestOptions};
 
@@ -26,41 +26,43 @@ impl Cluster {
             SimEvent::Arrive { envelope, is_damaged, number } => {
                 let node = envelope.to;
                 self.changes.on_arrival(&envelope, self.world.now);
-                if self.world.deliver(envelope, is_damaged, number, &mut self.observers) {
+                let was_received =
+                    self.world.deliver(envelope, is_damaged, number, &mut self.observers);
+                if was_received {
                     self.handle_outputs(node);
                 }
             }
             SimEvent::Served { node } => {
-                if self.world.handle_served(node, &mut self.observers) {
+                let was_received = self.world.handle_served(node, &mut self.observers);
+                if was_received {
                     self.handle_outputs(node);
                 }
                 self.world.end_service(node, &mut self.observers);
             }
             SimEvent::Committed { node, generation } => {
-                if self.world.finish_commit(node, generation, &mut self.observers) {
+                let has_committed = self.world.finish_commit(node, generation, &mut self.observers);
+                if has_committed {
                     self.handle_outputs(node);
-                    // A removal may have waited only for this WAL commit.
-                    if self.changes.on_commit(&mut self.world, &mut self.observers) {
-                        self.retry_change();
-                    }
+                    self.recheck_durable_topology();
                 }
             }
             SimEvent::DiskRead { envelope, number } => {
                 self.world.finish_disk_read(envelope, number, &mut self.observers)
             }
             SimEvent::Timer { node, generation } => {
-                if self.world.fire_timer(node, generation) {
+                let has_fired = self.world.fire_timer(node, generation);
+                if has_fired {
                     self.handle_outputs(node);
                 }
             }
             SimEvent::ScheduledKill { node } => {
                 if let Some(power_loss) = self.world.faults.take_kill(node) {
-                    self.crash(node, power_loss);
+                    drop(self.crash(node, power_loss));
                 }
             }
             // A trap has fired: a fault that waits for one chosen message or fsync.
             SimEvent::Crash { node, power_loss, down_for } => {
-                if self.crash(node, power_loss) {
+                if self.crash(node, power_loss).is_ok() {
                     self.observers.observe(&self.world, Observation::TrapKilled);
                     self.world.queue.schedule(self.world.now + down_for, SimEvent::Reboot { node });
                 }
@@ -72,7 +74,10 @@ impl Cluster {
                 drop(self.start_admin(restart));
             }
             SimEvent::ClientTimeout(id) => {
-                self.end_request(|clients| clients.on_client_timeout(id))
+                let has_answered = self.clients().on_client_timeout(id);
+                if has_answered {
+                    self.try_end_removal();
+                }
             }
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn(request) => self.on_client_turn(request),
@@ -81,11 +86,11 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Played);
     }
 
-    /// Kills a node or cuts its power. Returns false if it was down already, or if the power loss
-    /// could not truncate its files.
-    fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
+    /// Kills a node or cuts its power. Fails if it was down already, or if the power loss could not
+    /// truncate its files.
+    fn crash(&mut self, node: NodeId, power_loss: bool) -> Result<(), Error> {
         let name = self.world.hosts.name(node);
-        if power_loss { self.power_loss(&name).is_ok() } else { self.kill(&name).is_ok() }
+        if power_loss { self.power_loss(&name).map(drop) } else { self.kill(&name).map(drop) }
     }
 
     /// Calls `act` on a node and carries out its outputs. Returns `None` if the node is down.
@@ -114,21 +119,33 @@ impl Cluster {
             }
 
             for output in outputs.drain(..) {
-                match output {
-                    NodeOutput::Send(envelope) => {
-                        self.workload.on_send(&envelope);
-                        self.world.send(envelope, &mut self.observers);
-                    }
-                    NodeOutput::Answer(answer) => {
-                        self.end_request(|clients| clients.on_outcome(id, &answer))
-                    }
-                    NodeOutput::Conclusion(operation, conclusion) => self
-                        .end_request(|clients| clients.on_conclusion(id, operation, *conclusion)),
-                    NodeOutput::Event(event) => self.on_node_event(id, event),
-                }
+                self.handle_output(id, output);
             }
         }
         self.outputs = outputs;
+    }
+
+    #[inline]
+    fn handle_output(&mut self, node: NodeId, output: NodeOutput) {
+        match output {
+            NodeOutput::Send(envelope) => {
+                self.workload.on_send(&envelope);
+                self.world.send(envelope, &mut self.observers);
+            }
+            NodeOutput::Answer(answer) => {
+                let has_answered = self.clients().on_outcome(node, &answer);
+                if has_answered {
+                    self.try_end_removal();
+                }
+            }
+            NodeOutput::Conclusion(operation, conclusion) => {
+                let has_answered = self.clients().on_conclusion(node, operation, *conclusion);
+                if has_answered {
+                    self.try_end_removal();
+                }
+            }
+            NodeOutput::Event(event) => self.on_node_event(node, event),
+        }
     }
 
     fn on_node_event(&mut self, node: NodeId, event: NodeEvent) {
@@ -192,42 +209,61 @@ impl Cluster {
 
         // The old leader's last proposal may have ended a change.
         self.changes.clean_up(&mut self.world, &mut self.observers);
-        self.retry_change();
+        self.retry_lost_repair();
     }
 
-    /// Ends a ring change. After a complete removal, the removed nodes must leave first.
+    /// Ends a ring change. Only a complete removal has further steps: the three functions below.
     fn end_change(&mut self, change: ObservedChange, outcome: ChangeOutcome) {
         let removal = self.changes.end(&mut self.world, &mut self.observers, change, outcome);
-        if let Some(removal) = removal {
-            for id in &removal.nodes {
-                if let Some(host) = self.world.hosts.get_mut(*id) {
-                    host.is_retiring = true;
-                }
-                self.with_node(*id, Node::leave);
-            }
-
-            // The removal ends only when the leaving nodes have answered their clients.
-            self.changes.retire(&self.world, &mut self.observers, removal);
-            if !self.changes.finish_retirement(&mut self.world, &mut self.observers) {
-                return;
-            }
+        match removal {
+            None => self.retry_lost_repair(),
+            Some(removal) => self.retire_nodes(removal),
         }
-        self.retry_change();
+    }
+
+    /// Tells the removed nodes that they have left the ring. They keep running for now.
+    fn retire_nodes(&mut self, removal: Removal) {
+        for id in &removal.nodes {
+            if let Some(host) = self.world.hosts.get_mut(*id) {
+                host.is_retiring = true;
+            }
+            self.with_node(*id, Node::leave);
+        }
+        self.changes.begin_retirement(&self.world, &mut self.observers, removal);
+        self.try_end_removal();
+    }
+
+    /// Stops the retiring nodes, if any, and reports their removal. That has to wait until their
+    /// clients are answered and the new topology is durable, so call this again after each answer.
+    fn try_end_removal(&mut self) {
+        let has_ended = self.changes.try_end_retirement(&mut self.world, &mut self.observers);
+        if has_ended {
+            self.retry_lost_repair();
+        }
+    }
+
+    /// Tries again to stop the nodes that run only because the topology was not durable. Call it
+    /// after each WAL commit.
+    fn recheck_durable_topology(&mut self) {
+        if self.changes.awaits_durable_topology() {
+            self.changes.clean_up(&mut self.world, &mut self.observers);
+            self.try_end_removal();
+        }
     }
 
     /// Restarts a repair whose leader was lost while running it, if there is one and the present
     /// leader is idle. Call it whenever a change ends or a new leader is ready.
-    pub(super) fn retry_change(&mut self) {
-        if let Some((leader, waiter)) = self.changes.take_retry(&self.world) {
+    pub(super) fn retry_lost_repair(&mut self) {
+        if let Some((leader, waiter)) = self.changes.take_lost_repair(&self.world) {
             self.changes.begin(&mut self.world, &mut self.observers, leader, waiter);
             self.handle_outputs(leader);
         }
     }
 
-    /// Sends a simulated client's next attempt at `request`. Without one, begins a new request.
-    fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
-        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, request) {
-            let started = request.and_then(|request| {
+    /// Sends a simulated client's next attempt at its `unfinished` request, or else at a new one.
+    fn on_client_turn(&mut self, unfinished: Option<Box<WorkloadRequest>>) {
+        if let Some((attempt, prepared)) = self.workload.next_attempt(&mut self.world, unfinished) {
+            let started = prepared.and_then(|request| {
                 self.start_recorded(request.key, request.action, &request.options)
             });
             self.workload.on_started(&mut self.world, &mut self.observers, attempt, started);
@@ -282,6 +318,7 @@ impl Cluster {
         let coordinator = client.coordinator;
         let now = self.world.now_at(coordinator);
 
+        // `now_at` borrows the whole world, so the client can be borrowed mutably only now.
         let Some(client) = self.world.clients.open.get_mut(&id) else { return };
         // The TTL counts from now, by the coordinator's clock, which may be skewed.
         if let Some(ttl) = client.ttl
@@ -294,17 +331,10 @@ impl Cluster {
         let request = client.request.clone();
         let delivered = self.with_node(coordinator, |node, now| node.request(now, id, request));
         if delivered.is_none() {
-            self.end_request(|clients| clients.finish(id, Err(Error::NoNodes)));
-        }
-    }
-
-    /// Calls `reply`, which returns true if it has answered a client, and then ends a removal that
-    /// waited only for that client.
-    fn end_request(&mut self, reply: impl FnOnce(&mut Clients) -> bool) {
-        let has_answered = reply(&mut self.clients());
-        // This may have been the last client of a node that has left the ring.
-        if has_answered && self.changes.finish_retirement(&mut self.world, &mut self.observers) {
-            self.retry_change();
+            let has_answered = self.clients().finish(id, Err(Error::NoNodes));
+            if has_answered {
+                self.try_end_removal();
+            }
         }
     }
 }

@@ -123,7 +123,7 @@ impl SessionControl<'_> {
     /// This fsync is invisible to the nodes, so a simulated power loss still discards their
     /// unsynced bytes.
     pub fn sync_host(&mut self) -> Result<(), Error> {
-        self.world.sync_host()
+        self.world.sync_real_disk()
     }
 
     /// Changes a setting. `queue` and `shed` have no effect unless the nodes have a capacity.
@@ -186,7 +186,7 @@ impl SessionControl<'_> {
 /// could not be synced.
 fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
     // Fsync the real files first: if the new policy is `never`, nothing will do so later.
-    world.sync_host()?;
+    world.sync_real_disk()?;
     world.config.sync = policy;
 
     let mut unsynced_names = Vec::new();

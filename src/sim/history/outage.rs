@@ -13,9 +13,9 @@
 //! A sharded store can serve most keys while some are unavailable. A history does not record
 //! shards, so each key is also measured separately.
 //!
-//! Two failures on a rarely used key may stem from different faults, so an outage never spans a
-//! *calm* period: a second or more in which some request succeeds, and none of the measured kind
-//! fails.
+//! Two failures on a rarely used key may stem from different faults, so they belong to separate
+//! outages if a *calm* period lies between them: a second or more in which some request succeeds,
+//! and none of the measured kind fails.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -44,28 +44,34 @@ pub(super) fn longest_outage(
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
-    // Split the operations into parts that are measured separately. Each operation is in two: that
-    // of its key, and that of all keys (`None`). Operations with a different number of calm periods
-    // before them are in different parts, so no outage spans a calm period.
-    let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
+    // Each operation is measured twice: together with all keys, and with its own key only.
+    let mut groups: HashMap<Group, Vec<&RecordedOp>> = HashMap::new();
     for operation in by_end {
-        let calm_count = calm_ends.partition_point(|end| *end <= operation.start);
+        let calms_before = calm_ends.partition_point(|end| *end <= operation.start);
         for key in [None, Some(&operation.key)] {
-            parts.entry((key, calm_count)).or_default().push(operation);
+            groups.entry(Group { key, calms_before }).or_default().push(operation);
         }
     }
 
-    // Visit the parts in order, so that a tie always has the same winner. `None` sorts first, so
-    // the outage of a single key wins only if it is longer than the overall one.
-    let parts: BTreeMap<_, _> = parts.into_iter().collect();
+    // Visit the groups in order, so that a tie always has the same winner.
+    let groups: BTreeMap<_, _> = groups.into_iter().collect();
     let mut longest: Option<Outage> = None;
-    for ((key, _), part) in parts {
-        let Some(outage) = longest_of(&part) else { continue };
+    for (group, operations) in groups {
+        let Some(outage) = longest_in_group(&operations) else { continue };
         if longest.as_ref().is_none_or(|longest| outage.length > longest.length) {
-            longest = Some(Outage { key: key.cloned(), ..outage });
+            longest = Some(Outage { key: group.key.cloned(), ..outage });
         }
     }
     longest
+}
+
+/// Identifies operations that are measured together.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Group<'a> {
+    /// Their key, or `None` for all keys. That sorts first, so the overall outage wins a tie.
+    key: Option<&'a Value>,
+    /// The number of calm periods before them. It keeps an outage from spanning one.
+    calms_before: usize,
 }
 
 /// Returns the moments at which calm periods end, ascending. Each is the start of a failure among
@@ -96,63 +102,57 @@ fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
 }
 
 /// Returns the longest outage among operations sorted by end.
-///
-/// An outage lies between two successes. It excludes unobserved time: before the first request, and
-/// after the last failure if no client was waiting then.
-fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
-    let earliest_starts = earliest_starts(by_end);
+fn longest_in_group(by_end: &[&RecordedOp]) -> Option<Outage> {
     let mut longest: Option<Outage> = None;
     let mut previous_success: Option<Moment> = None;
-    // The index in `by_end` at which the streak begins.
-    let mut offset = 0;
 
     // A *streak* is any number of failures and the success that follows them. Only the final streak
     // may end with a failure. Each streak has at most one outage.
-    for streak in by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok) {
+    for streak in waits(by_end).split_inclusive(|wait| wait.operation.outcome == OpStatus::Ok) {
         let (last, failures) = streak.split_last().expect("`split_inclusive` yields no empty part");
-        let first_request = earliest_starts[offset];
-        let waiting_since = earliest_starts[offset + failures.len()];
-
-        if let Some(until) = outage_end(failures, last, waiting_since) {
+        if let Some(until) = outage_end(failures, last) {
             // The outage begins with the first request, but not before the previous success.
+            let first_request = streak[0].since;
             let from = previous_success.map_or(first_request, |end| end.max(first_request));
             let length = until.since(from);
             if longest.as_ref().is_none_or(|longest| length > longest.length) {
                 longest = Some(Outage { from: from.time, length, key: None });
             }
         }
-
-        previous_success = Some(last.end);
-        offset += streak.len();
+        previous_success = Some(last.operation.end);
     }
     longest
 }
 
-/// Returns, for each operation, the earliest start among it and the operations that end after it.
-/// From that moment until the operation ends, some client is waiting.
-fn earliest_starts(by_end: &[&RecordedOp]) -> Vec<Moment> {
-    let mut starts: Vec<Moment> = by_end.iter().map(|operation| operation.start).collect();
-    for index in (1..starts.len()).rev() {
-        starts[index - 1] = starts[index - 1].min(starts[index]);
+/// A period in which some client is waiting for a reply. It lasts until `operation` ends.
+struct Wait<'a> {
+    operation: &'a RecordedOp,
+    /// The earliest start among `operation` and the operations that end after it.
+    since: Moment,
+}
+
+/// Returns the wait that ends with each operation.
+fn waits<'a>(by_end: &[&'a RecordedOp]) -> Vec<Wait<'a>> {
+    let mut waits: Vec<_> =
+        by_end.iter().map(|&operation| Wait { operation, since: operation.start }).collect();
+    for later in (1..waits.len()).rev() {
+        waits[later - 1].since = waits[later - 1].since.min(waits[later].since);
     }
-    starts
+    waits
 }
 
 /// Returns the end of the outage in a streak of `failures` and one `last` operation, or `None` if
-/// no request failed in it. From `waiting_since` on, some client waits until `last` has ended.
-fn outage_end(
-    failures: &[&RecordedOp],
-    last: &RecordedOp,
-    waiting_since: Moment,
-) -> Option<Moment> {
-    // `last` has failed too, so the history ends during the outage.
-    if last.is_unavailable {
-        return Some(last.end);
+/// no request failed in it.
+fn outage_end(failures: &[Wait], last: &Wait) -> Option<Moment> {
+    // `last` has failed too, so the group ends during the outage.
+    if last.operation.is_unavailable {
+        return Some(last.operation.end);
     }
 
-    // If no client was waiting after the last failure, nobody saw how long the outage went on.
-    let failure = failures.last()?;
-    if failure.end < waiting_since { Some(failure.end) } else { Some(last.end) }
+    // These are cases A and B of the module docs.
+    let failure_end = failures.last()?.operation.end;
+    let was_client_waiting = last.since <= failure_end;
+    if was_client_waiting { Some(last.operation.end) } else { Some(failure_end) }
 }
 
 const MIN_CALM: Duration = Duration::SECOND;

@@ -10,9 +10,6 @@
 //! and the two do not fail. If B is chosen too, A is no source, because B had replaced its value
 //! before C began. B and C fail, and are a proof.
 //!
-//! An indeterminate increment may have read and written any number, so once one has begun, every
-//! write that has begun is a source.
-//!
 //! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen
 //! at first. Delta debugging then removes ever smaller runs of them while the rest still fails
 //! (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
@@ -32,7 +29,8 @@ pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
     let mut budget = Budget::for_accesses(accesses.len());
     let suspects_fail = fails(&with_sources(&suspects, &key), &mut budget);
     let chosen = if suspects_fail { suspects } else { accesses.to_vec() };
-    shrink(chosen, &key, &mut budget).iter().map(|access| access.index).collect()
+    let proof = shrink(chosen, &key, &mut budget);
+    proof.iter().map(|access| access.index).collect()
 }
 
 /// The accesses of a key, arranged to find sources.
@@ -61,13 +59,13 @@ fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Ve
     while run_length > 1 {
         run_length = run_length.min(chosen.len()).div_ceil(2);
         // Remove from the end, to keep the earliest violation.
-        for first in (0..chosen.len()).step_by(run_length).rev() {
+        for run_start in (0..chosen.len()).step_by(run_length).rev() {
             if budget.units == 0 {
                 return proof;
             }
 
-            let end = chosen.len().min(first + run_length);
-            let rest = [&chosen[..first], &chosen[end..]].concat();
+            let run_end = chosen.len().min(run_start + run_length);
+            let rest = [&chosen[..run_start], &chosen[run_end..]].concat();
             let attempt = with_sources(&rest, key);
             // Without a chosen write, the older writes that it replaced may become sources. So the
             // attempt can be longer than the proof so far.
@@ -96,41 +94,43 @@ fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
 /// has read.
 fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
     let chosen_indices: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
-    let mut proof = chosen.to_vec();
-    let add_source = |write: &Access| {
-        if !chosen_indices.contains(&write.index) {
-            proof.push(as_source(write));
-        }
-    };
-
-    let last_end =
-        chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
-    // If an indeterminate increment began before the last chosen access ended, it may have read any
-    // number. Then every write that began by that end is a source.
-    if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
-        let writes =
-            key.all.iter().filter(|access| access.writes.is_some() || access.adds.is_some());
-        writes.filter(|write| write.start <= last_end).for_each(add_source);
-    } else {
-        each_readable_write(chosen, key, add_source);
-    }
-    proof
+    let sources = sources(chosen, key).into_iter();
+    let added = sources.filter(|write| !chosen_indices.contains(&write.index)).map(as_source);
+    chosen.iter().copied().chain(added).collect()
 }
 
-/// Calls `visit` with each write that overlaps the [`Window`] of a `chosen` read of its value.
-fn each_readable_write(chosen: &[Access], key: &KeyAccesses, mut visit: impl FnMut(&Access)) {
+/// Returns the writes whose value a `chosen` access could have read.
+fn sources<'a>(chosen: &[Access], key: &'a KeyAccesses) -> Vec<&'a Access> {
+    let last_end =
+        chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
+    let has_unknown_sum = key.first_unknown_sum.is_some_and(|start| start <= last_end);
+    if !has_unknown_sum {
+        return writes_in_windows(chosen, key);
+    }
+
+    // An indeterminate increment has begun, and may have turned any number into the one that a
+    // chosen access read. So every write that has begun is a source.
+    let writes = key.all.iter().filter(|access| access.writes.is_some() || access.adds.is_some());
+    writes.filter(|write| write.start <= last_end).collect()
+}
+
+/// Returns the writes that overlap the [`Window`] of a `chosen` read of their value.
+fn writes_in_windows<'a>(chosen: &[Access], key: &'a KeyAccesses) -> Vec<&'a Access> {
+    let mut writes = Vec::new();
     for (value, mut windows) in read_windows(chosen) {
         // Sort by start. `latest_ends[n]` is then the latest end among `windows[..=n]`.
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|window| window.end));
         for write in key.writes.with_value(value) {
             // Of the windows that open before the write ends, one must close after it starts.
-            let open_count = windows.partition_point(|window| window.start <= write.end);
-            if latest_ends[..open_count].last().is_some_and(|end| write.start <= *end) {
-                visit(write);
+            let opened_count = windows.partition_point(|window| window.start <= write.end);
+            let last_closing = latest_ends[..opened_count].last();
+            if last_closing.is_some_and(|end| write.start <= *end) {
+                writes.push(write);
             }
         }
     }
+    writes
 }
 
 /// The ticks that a write must overlap for a read to see it.

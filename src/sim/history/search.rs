@@ -5,10 +5,17 @@
 //! looks for an order (Wing and Gong, 1993), and memoises visited states (Lowe, "Testing for
 //! Linearizability", 2017). It gives up when its budget is spent.
 //!
-//! The search builds an order of the key's [accesses](Access), one step at a time. A *done* access
-//! has completed, and must be in the order. An *indeterminate* write has an unknown outcome, so it
-//! may take effect at any time after its start, or never. The key is linearizable if all done
-//! accesses can be placed.
+//! The search builds an order of the key's [accesses](Access), one step at a time, and backtracks
+//! when no access can be next. The key is linearizable if all *done* (completed) accesses can be
+//! placed. One of them can be next if it is *open*: no other unplaced one ended before it began.
+//!
+//! ```text
+//! |----- write 1 -----|                At first, the write and the read of nil are open. If the
+//!     |- read nil -|     |- read 1 -|  write goes first, the read cannot follow. If the read goes
+//!                                      first, the write can. That opens the read of 1.
+//! ```
+//!
+//! An *indeterminate* write may take effect at any time after its start, or never.
 //!
 //! Four rules prune the search without losing a valid order:
 //! - A read that matches the current value takes effect at once. It changes nothing, so waiting
@@ -64,12 +71,14 @@ pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
 struct Search {
     /// The completed accesses, sorted by start.
     done: Vec<Access>,
-    /// The indeterminate writes, keyed by written value and then by expected value (`None` if
-    /// unconditional). Each list is sorted by start.
-    indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
+    /// The indeterminate writes other than increments, by the value that they write.
+    indeterminate: BTreeMap<ValueId, WritesByExpected>,
     /// The indeterminate increments, keyed by amount and sorted by start.
     increments: BTreeMap<i64, Vec<Access>>,
 }
+
+/// Writes by the value that they expect (`None` if unconditional). Each list is sorted by start.
+type WritesByExpected = BTreeMap<Option<ValueId>, Vec<Access>>;
 
 /// A point in the search: the result of putting some accesses in order.
 #[derive(Clone)]
@@ -83,12 +92,17 @@ struct State {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Position {
     value: ValueId,
-    /// The first `admitted` accesses of [`Search::done`] have taken effect or are `open`. The rest
-    /// start too late to be next.
-    admitted: usize,
-    /// The sorted indices into [`Search::done`] of the accesses that may be next. They all overlap
-    /// in time.
+    /// The index of the first access in [`Search::done`] that starts too late to be open. Those
+    /// before it have taken effect or are open.
+    next_to_open: usize,
+    /// The sorted indices into [`Search::done`] of the open accesses.
     open: Vec<usize>,
+}
+
+/// A state on the search's stack, with the steps from it that are still to be tried.
+struct Branch {
+    state: State,
+    untried: Vec<Step>,
 }
 
 /// The access that takes effect next.
@@ -124,17 +138,17 @@ impl Search {
     }
 
     fn run(&self, budget: &mut Budget) -> Decision {
-        let position = Position { value: ValueId::Nil, admitted: 0, open: Vec::new() };
+        let position = Position { value: ValueId::Nil, next_to_open: 0, open: Vec::new() };
         let mut first = State { position, used: Vec::new() };
-        self.admit(&mut first.position);
+        self.open_more(&mut first.position);
 
         // For each position, the sets of indeterminate writes with which it was reached.
         let mut visited: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
-        // The DFS stack: each state with its untried steps.
-        let mut path: Vec<(State, Vec<Step>)> = Vec::new();
+        let mut path: Vec<Branch> = Vec::new();
         let mut next = Some(first);
         while let Some(state) = next {
-            if state.position.open.is_empty() {
+            let are_all_placed = state.position.open.is_empty();
+            if are_all_placed {
                 return Decision::Linearizable;
             }
             if budget.units == 0 {
@@ -148,8 +162,8 @@ impl Search {
             let is_redundant = visits.iter().any(|used| is_subset(used, &state.used));
             if !is_redundant {
                 visits.push(state.used.clone());
-                let steps = self.steps(&state, budget);
-                path.push((state, steps));
+                let untried = self.steps(&state, budget);
+                path.push(Branch { state, untried });
             }
             next = self.next_state(&mut path);
         }
@@ -158,10 +172,10 @@ impl Search {
 
     /// Takes an untried step from the deepest state on the path that has one, and returns the state
     /// after it. Returns `None` once all steps are tried.
-    fn next_state(&self, path: &mut Vec<(State, Vec<Step>)>) -> Option<State> {
+    fn next_state(&self, path: &mut Vec<Branch>) -> Option<State> {
         loop {
-            let (state, steps) = path.last_mut()?;
-            if let Some(step) = steps.pop() {
+            let Branch { state, untried } = path.last_mut()?;
+            if let Some(step) = untried.pop() {
                 return Some(self.after(state, step));
             }
             path.pop();
@@ -190,54 +204,52 @@ impl Search {
     /// open access needs.
     fn indeterminate_steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
-        let deadline = self.deadline(open);
-        let mut needed_values: Vec<ValueId> =
+        let mut picker = WritePicker { used: &state.used, deadline: self.deadline(open), budget };
+        let mut needed: Vec<ValueId> =
             open.iter().flat_map(|index| self.done[*index].found()).collect();
 
-        // Returns the earliest unused one of some equivalent writes, if it can be next.
-        let mut next_unused = |equivalents: &[Access]| {
-            // The used ones are always the earliest.
-            let used_count =
-                equivalents.partition_point(|write| state.used.binary_search(&write.index).is_ok());
-            budget.spend(1);
-            equivalents.get(used_count).copied().filter(|write| write.start <= deadline)
-        };
-
         // An increment can help only if an open access needs another value than the current one.
-        let mut steps = Vec::new();
-        if needed_values.iter().any(|needed| needed != value) {
-            let increments: Vec<_> = self
-                .increments
-                .values()
-                .filter_map(|equivalents| next_unused(equivalents))
-                .collect();
-            // Increments may lead from any number to the one that is needed, so every written
-            // number is needed too. Numbers sort before the other values.
-            if !increments.is_empty() {
-                let written_values = self.indeterminate.keys();
-                needed_values.extend(written_values.take_while(|value| value.number().is_some()));
-            }
-            for increment in &increments {
-                if let Some(writes) = increment.apply(*value) {
-                    steps.push(Step::Indeterminate { index: increment.index, writes });
-                }
-            }
+        let mut increments = Vec::new();
+        if needed.iter().any(|needed| needed != value) {
+            increments.extend(self.increments.values().filter_map(|equal| picker.pick(equal)));
+        }
+        // Increments may lead from any number to the one that is needed, so every written number is
+        // needed too. Numbers sort before the other values.
+        if !increments.is_empty() {
+            needed.extend(self.indeterminate.keys().take_while(|value| value.number().is_some()));
         }
 
-        // Work backwards from each needed value to the writes that could store it now.
-        let mut visited = BTreeSet::from([*value]);
-        while let Some(writes) = needed_values.pop() {
-            if !visited.insert(writes) {
+        let mut steps = Vec::new();
+        for increment in increments {
+            if let Some(writes) = increment.apply(*value) {
+                steps.push(Step::Indeterminate { index: increment.index, writes });
+            }
+        }
+        steps.extend(self.steps_towards(needed, *value, &mut picker));
+        steps
+    }
+
+    /// Works backwards from each `needed` value to the indeterminate writes that lead to it, and
+    /// that can replace the `current` value.
+    fn steps_towards(
+        &self,
+        mut needed: Vec<ValueId>,
+        current: ValueId,
+        picker: &mut WritePicker,
+    ) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let mut visited = BTreeSet::from([current]);
+        while let Some(value) = needed.pop() {
+            if !visited.insert(value) {
                 continue;
             }
-            let Some(by_expected) = self.indeterminate.get(&writes) else { continue };
-            for (&reads, equivalents) in by_expected {
-                let Some(write) = next_unused(equivalents) else { continue };
-                match reads {
-                    // Another indeterminate write may provide the value that this compare-and-set
-                    // expects.
-                    Some(expected) if expected != *value => needed_values.push(expected),
-                    _ => steps.push(Step::Indeterminate { index: write.index, writes }),
+            let Some(by_expected) = self.indeterminate.get(&value) else { continue };
+            for equal_writes in by_expected.values() {
+                let Some(write) = picker.pick(equal_writes) else { continue };
+                match write.reads {
+                    // Another indeterminate write may provide what this compare-and-set expects.
+                    Some(expected) if expected != current => needed.push(expected),
+                    _ => steps.push(Step::Indeterminate { index: write.index, writes: value }),
                 }
             }
         }
@@ -251,7 +263,7 @@ impl Search {
             Step::Done(index) => {
                 next.position.value = self.done[index].writes.unwrap_or(state.position.value);
                 next.position.open.retain(|open| *open != index);
-                self.admit(&mut next.position);
+                self.open_more(&mut next.position);
             }
             Step::Indeterminate { index, writes } => {
                 next.position.value = writes;
@@ -263,20 +275,39 @@ impl Search {
     }
 
     /// Opens the accesses that start before any open one has ended.
-    fn admit(&self, position: &mut Position) {
+    fn open_more(&self, position: &mut Position) {
         let mut deadline = self.deadline(&position.open);
-        while let Some(access) = self.done.get(position.admitted)
+        while let Some(access) = self.done.get(position.next_to_open)
             && access.start <= deadline
         {
             deadline = deadline.min(access.end);
-            position.open.push(position.admitted);
-            position.admitted += 1;
+            position.open.push(position.next_to_open);
+            position.next_to_open += 1;
         }
     }
 
     /// Returns the earliest end of the `open` accesses. An access that starts later cannot be next.
     fn deadline(&self, open: &[usize]) -> u64 {
         open.iter().map(|index| self.done[*index].end).min().unwrap_or(NEVER)
+    }
+}
+
+/// Picks the indeterminate writes that can be next in one [`State`].
+struct WritePicker<'a> {
+    used: &'a [usize],
+    deadline: u64,
+    budget: &'a mut Budget,
+}
+
+impl WritePicker<'_> {
+    /// Returns the earliest unused one of some writes with the same condition and effect, unless it
+    /// starts after the deadline.
+    fn pick(&mut self, writes: &[Access]) -> Option<Access> {
+        self.budget.spend(1);
+        // The used ones are always the earliest.
+        let is_used = |write: &Access| self.used.binary_search(&write.index).is_ok();
+        let first_unused = *writes.get(writes.partition_point(is_used))?;
+        (first_unused.start <= self.deadline).then_some(first_unused)
     }
 }
 

@@ -54,16 +54,16 @@ fn keyed_entry(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
 fn sync_covers_only_staged_raise() {
     let replica = replica();
     // Mimics `adopt` between its two stores: the epoch record is not in the WAL yet.
-    replica.unsynced_epoch.store(2 * 7, Ordering::Release);
+    replica.unsynced_epoch.begin(Epoch(7));
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(
-        replica.unsynced_epoch.load(Ordering::Acquire),
+        replica.unsynced_epoch.0.load(Ordering::Acquire),
         2 * 7,
         "replies must wait for a later sync"
     );
-    replica.unsynced_epoch.store(2 * 7 + 1, Ordering::Release);
+    replica.unsynced_epoch.set_logged(Epoch(7));
     replica.commit(Durability::Synced).unwrap();
-    assert_eq!(replica.unsynced_epoch.load(Ordering::Acquire), 0);
+    assert_eq!(replica.unsynced_epoch.0.load(Ordering::Acquire), 0);
 }
 
 #[test]

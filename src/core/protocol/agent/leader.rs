@@ -10,26 +10,25 @@
 //!    +-----------deposed------------+----deposed: ChangeAbandoned-----+
 //! ```
 //!
-//! `lead` or `start_due_task` begins a change. `drive` then carries out its steps until it has to
-//! wait, and runs again after a reply (`on_answer`), a timer (`on_change_time`) or a commit
-//! (`follow_election`).
+//! # The life of a change
+//! 1. `take_over` makes an elected node the idle leader, or resumes an unfinished change.
+//! 2. `lead` begins an operator's change, and `start_due_task` begins a task.
+//! 3. `drive` carries out the change's steps until it has to wait. A step sends a request, or
+//!    *publishes* a topology, which means proposing it to the voters.
+//! 4. A reply (`on_answer`), a timer (`on_change_time`) or the commit of the topology
+//!    (`follow_election`) calls `drive` again.
+//! 5. `end` reports the outcome.
 //!
-//! A join or removal goes through [stages](crate::ring::topology::Stage), each with a topology of
-//! its own. The change *publishes* each topology: the leader proposes it to the voters, and waits
-//! for the commit. So the next leader either resumes the committed stage, or finds a complete ring,
-//! old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the next
-//! leader learns from gossip that it is still needed.
-//!
-//! A node that restarts during a change may lose data that it has received and not yet synced. So
-//! once a node has replied, the requests to it name that [run](crate::protocol#terms) of its
-//! process. A later run refuses them, and the change repeats its stage.
-//!
-//! A leader that removes itself stops leading once the removal is committed. It still announces the
-//! new ring, which needs no agreement.
-//!
-//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After a task
-//! the leader *backs off*: it does not repeat the task for [`BACKOFF`]. Meanwhile the result can
-//! spread, or an unresponsive node can come back.
+//! # Exceptions
+//! - **The leader is deposed**, and abandons its change. A join or removal publishes each of its
+//!   [stages](crate::ring::topology::Stage), so the next leader either resumes the committed stage,
+//!   or finds a complete ring, old or new (MOVE-4). A change without stages, such as a restore, is
+//!   not resumed: the next leader learns from gossip that it is still needed.
+//! - **The leader removes itself**, and stops leading once that is committed. It still announces
+//!   the new ring, which needs no agreement.
+//! - **A node restarts**, and may lose data that it has received and not yet synced. So once a node
+//!   has replied, the requests to it name that [run](crate::protocol#terms) of its process. A later
+//!   run refuses them, and the change repeats its stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,6 +71,10 @@ pub(crate) struct ChangeRequest {
 
 /// A change that a leader starts on its own, from what the members gossip about themselves. None
 /// alters the ring.
+///
+/// Gossip lags, so it may still call for a task that has just ended. Repeating it is harmless,
+/// but the leader first *backs off* for an election's time. Meanwhile the result can spread, or an
+/// unresponsive node can come back.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LeaderTask {
     /// The set of voters must change.
@@ -107,231 +110,40 @@ pub struct ActiveChange {
     runs: BTreeMap<NodeId, RunId>,
 }
 
-impl Agent {
-    /// Sets the limits of the changes that this node starts from now on.
-    pub(crate) fn set_limits(&mut self, limits: Limits) {
-        self.limits = limits;
-    }
+/// What one call to the election means for the running change.
+#[derive(Default)]
+pub struct ElectionNews {
+    /// The highest epoch that the call has committed.
+    committed_epoch: Option<Epoch>,
+    is_deposed: bool,
+}
 
-    /// Returns the id that the next change will get.
-    pub(crate) fn next_change(&self) -> ChangeId {
-        ChangeId { term: self.election.hard_state().term, number: self.changes_led }
-    }
-
-    /// Returns the change that this node runs.
-    pub fn change(&self) -> Option<(ChangeId, &RingChange)> {
-        self.active.as_ref().map(|active| (active.id, &active.machine))
-    }
-
-    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The
-    /// node must be a leader that is ready to propose, and run no other change.
-    pub(crate) fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
-        self.begin(now, machine, None, out);
-    }
-
-    /// Handles the reply from a replica's `run` to request `id` of `change`. Late and repeated
-    /// replies are harmless.
-    pub(crate) fn on_answer(
-        &mut self,
-        now: Time,
-        (from, run): (NodeId, RunId),
-        (change, id): (ChangeId, u64),
-        answer: Result<Reply, Refusal>,
-        out: &mut AgentOutbox,
-    ) {
-        self.unresponsive.remove(&from);
-        let Some(active) = &mut self.active else { return };
-        if active.id != change || !active.machine.awaits(from, id) {
-            return;
-        }
-
-        // A restart may have lost data that was not synced, so the reply from a new run must not
-        // continue the stage.
-        let earlier_run = active.runs.insert(from, run);
-        let has_restarted = earlier_run.is_some_and(|earlier_run| earlier_run != run);
-        if has_restarted {
-            active.machine.on_restart(from);
-        } else {
-            active.machine.set_time(now);
-            active.machine.on_reply(from, id, answer);
-        }
-        self.drive(now, out);
-    }
-
-    /// Lets the change that this node runs continue without `nodes`. See
-    /// [`RingChange::give_up_on`].
-    pub(crate) fn give_up_on(
-        &mut self,
-        now: Time,
-        nodes: &BTreeSet<NodeId>,
-        out: &mut AgentOutbox,
-    ) {
-        if let Some(active) = &mut self.active {
-            active.machine.give_up_on(nodes);
-            self.drive(now, out);
-        }
-    }
-
-    /// Records the latency of a client request that this node coordinates. The running change slows
-    /// down when clients have to wait.
-    #[inline]
-    pub(crate) fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
-        if let Some(active) = &mut self.active {
-            active.machine.on_client_answer(now, from, now.since(sent));
-        }
-    }
-
-    /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members),
-    /// and O(ranges) for each recovering member.
-    pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
-        let record = self.election.committed().record();
-        if record.change.is_some() {
-            return None;
-        }
-
-        let is_up = |node| self.membership.is_up(node);
-        let live_members =
-            record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
-
-        for node in live_members.clone() {
-            let task = LeaderTask::HandOff(node);
-            let has_foreign_data = self.membership.self_report(node).condition.has_foreign_data;
-            if has_foreign_data && !self.is_backing_off(task, now) {
-                return Some(task);
-            }
-        }
-
-        // A leader that has left the ring restores no member, because it is about to stop. The
-        // restored member would be left without any voter, whereas an unrestored member regains its
-        // vote when it is started alone.
-        let is_member = record.members.iter().any(|member| member.id == self.me);
-        if is_member {
-            for node in live_members {
-                let task = LeaderTask::Restore(node);
-                let is_restorable = self.is_recovering(node) && self.awaited_by(node).is_empty();
-                if is_restorable && !self.is_backing_off(task, now) {
-                    return Some(task);
-                }
-            }
-        }
-
-        // Replace voters last, because a restore may give a voter its lost vote back.
-        let next_voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node));
-        if next_voters.is_some() && !self.is_backing_off(LeaderTask::ReplaceVoters, now) {
-            return Some(LeaderTask::ReplaceVoters);
-        }
-        None
-    }
-
-    /// Returns true if `task` ran recently, and the node that it serves has not restarted since.
-    fn is_backing_off(&self, task: LeaderTask, now: Time) -> bool {
-        now < self.backoff_until && self.backoffs.get(&task) == Some(&self.incarnation_of(task))
-    }
-
-    /// Like [`awaited_by`], as far as this node knows from gossip.
-    pub fn awaited_by(&self, node: NodeId) -> Vec<NodeId> {
-        let is_up = |node| self.membership.is_up(node);
-        awaited_by(self.election.committed(), node, is_up, |node| self.is_recovering(node))
-    }
-
-    /// Returns true if gossip says that `node` has lost its vote.
-    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
-        self.membership.self_report(node).condition.lost_vote
-    }
-
-    /// Returns true if gossip says that `node` has lost data and is not restored yet.
-    pub fn is_recovering(&self, node: NodeId) -> bool {
-        self.membership.self_report(node).condition.recovering
-    }
-
-    /// Starts the next task, if this node leads and is idle.
-    pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
-        let has_taken_over = self.ready_term == Some(self.election.hard_state().term);
-        let is_leading = self.election.is_ready_to_propose() && has_taken_over;
-        if !is_leading || self.active.is_some() {
-            return;
-        }
-        if now >= self.backoff_until {
-            self.backoffs.clear();
-        }
-
-        let record = self.election.committed().record();
-        // Even a single node needs repairs, because only a repair purges tombstones.
-        let needs_repair =
-            now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
-        let task = match self.next_task(now) {
-            Some(task) => task,
-            None if needs_repair => LeaderTask::Repair,
-            None => return,
-        };
-
-        let topology = Arc::clone(self.election.committed());
-        let machine = match task {
-            LeaderTask::ReplaceVoters => RingChange::replace_voters(topology, now),
-            LeaderTask::HandOff(node) => RingChange::new(topology, Change::HandOff(node), now),
-            LeaderTask::Restore(node) => RingChange::restore_online(topology, node, now),
-            LeaderTask::Repair => RingChange::new(topology, Change::Repair, now),
-        };
-        out.events.push(AgentEvent::ChangeBegun { change: self.next_change(), task });
-        self.begin(now, machine, Some(task), out);
-    }
-
-    /// Fires the timers of the running change, if any are due.
-    pub(super) fn on_change_time(&mut self, now: Time, out: &mut AgentOutbox) {
-        if let Some(active) = &mut self.active
-            && active.machine.wake_at() <= now
-        {
-            let is_up = |node| self.membership.is_up(node) && !self.unresponsive.contains(&node);
-            let timed_out = active.machine.on_time(now, is_up);
-            self.unresponsive.extend(timed_out);
-            self.drive(now, out);
-        }
-    }
-
-    /// Handles the election events in `out.events[first_new..]`: gaining or losing leadership, and
-    /// the commit that the running change is waiting for.
-    pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
-        let mut committed_epoch = None;
-        let mut is_deposed = false;
-        for event in &out.events[first_new..] {
+impl ElectionNews {
+    pub fn from_events(events: &[AgentEvent]) -> ElectionNews {
+        let mut news = ElectionNews::default();
+        for event in events {
             match event {
                 AgentEvent::Committed(topology) => {
-                    committed_epoch = committed_epoch.max(Some(topology.epoch()))
+                    news.committed_epoch = news.committed_epoch.max(Some(topology.epoch()))
                 }
-                AgentEvent::Deposed { .. } => is_deposed = true,
+                AgentEvent::Deposed { .. } => news.is_deposed = true,
                 _ => {}
             }
         }
-
-        if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
-            let is_published = proposed.is_some() && *proposed == committed_epoch;
-            if is_published {
-                *proposed = None;
-            }
-
-            // A deposed leader abandons its change, unless the final ring is committed and only has
-            // to be announced. That is the case for a leader that has removed itself.
-            let is_committed = proposed.is_none()
-                && machine.topology().epoch() == self.election.committed().epoch();
-            let may_outlive_leadership = is_committed && machine.only_announces();
-            if is_deposed && !may_outlive_leadership {
-                self.abandon(out);
-            } else if is_published {
-                machine.on_published();
-                self.drive(now, out);
-            }
-        }
-        self.take_over(now, out);
+        news
     }
+}
 
+/// Running a change.
+impl Agent {
     /// Takes over as leader once this term's first proposal is committed, and resumes any
     /// unfinished change.
     fn take_over(&mut self, now: Time, out: &mut AgentOutbox) {
-        let term = self.election.hard_state().term;
-        if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
+        if !self.election.is_ready_to_propose() || self.has_taken_over() {
             return;
         }
 
+        let term = self.election.hard_state().term;
         self.ready_term = Some(term);
         self.backoffs.clear();
         self.repair_at = now + self.options.repair_every;
@@ -345,6 +157,17 @@ impl Agent {
         if resumed.is_some() {
             self.lead(now, RingChange::resume(committed, now), out);
         }
+    }
+
+    /// Returns true if this node has taken over in its current term.
+    fn has_taken_over(&self) -> bool {
+        self.ready_term == Some(self.election.hard_state().term)
+    }
+
+    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The
+    /// node must be a leader that is ready to propose, and run no other change.
+    pub(crate) fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
+        self.begin(now, machine, None, out);
     }
 
     /// Makes `machine` the running change. `task` is set if the leader starts it on its own.
@@ -416,6 +239,70 @@ impl Agent {
         }
     }
 
+    /// Handles the reply from a replica's `run` to request `id` of `change`. Late and repeated
+    /// replies are harmless.
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Time,
+        (from, run): (NodeId, RunId),
+        (change, id): (ChangeId, u64),
+        answer: Result<Reply, Refusal>,
+        out: &mut AgentOutbox,
+    ) {
+        self.unresponsive.remove(&from);
+        let Some(active) = &mut self.active else { return };
+        if active.id != change || !active.machine.awaits(from, id) {
+            return;
+        }
+
+        // A restart may have lost data that was not synced, so the reply from a new run must not
+        // continue the stage.
+        let earlier_run = active.runs.insert(from, run);
+        let has_restarted = earlier_run.is_some_and(|earlier_run| earlier_run != run);
+        if has_restarted {
+            active.machine.on_restart(from);
+        } else {
+            active.machine.set_time(now);
+            active.machine.on_reply(from, id, answer);
+        }
+        self.drive(now, out);
+    }
+
+    /// Fires the timers of the running change, if any are due.
+    pub(super) fn on_change_time(&mut self, now: Time, out: &mut AgentOutbox) {
+        if let Some(active) = &mut self.active
+            && active.machine.wake_at() <= now
+        {
+            let is_up = |node| self.membership.is_up(node) && !self.unresponsive.contains(&node);
+            let timed_out = active.machine.on_time(now, is_up);
+            self.unresponsive.extend(timed_out);
+            self.drive(now, out);
+        }
+    }
+
+    /// Reacts to gaining or losing leadership, and to the commit that the running change awaits.
+    pub(super) fn follow_election(&mut self, now: Time, news: ElectionNews, out: &mut AgentOutbox) {
+        if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
+            let is_published = proposed.is_some() && *proposed == news.committed_epoch;
+            if is_published {
+                *proposed = None;
+            }
+
+            // A deposed leader abandons its change, unless the final ring is committed and only has
+            // to be announced. That is the case for a leader that has removed itself.
+            let is_committed = proposed.is_none()
+                && machine.topology().epoch() == self.election.committed().epoch();
+            let may_outlive_leadership = is_committed && machine.only_announces();
+            if news.is_deposed && !may_outlive_leadership {
+                self.abandon(out);
+            } else if is_published {
+                machine.on_published();
+                self.drive(now, out);
+            }
+        }
+        self.take_over(now, out);
+    }
+
     /// Ends the running change. After a task, the next due task starts at once. After any other
     /// change it does not, so that the operator's next command can go first.
     fn end(&mut self, now: Time, ended: ChangeOutcome, out: &mut AgentOutbox) {
@@ -431,8 +318,7 @@ impl Agent {
             self.backoffs.clear();
             return;
         };
-        // Stale gossip may still call for this task. Without a backoff it would restart
-        // immediately. Repairs have their own schedule.
+        // Repairs have their own schedule, and need no backoff.
         if task != LeaderTask::Repair {
             self.backoffs.insert(task, self.incarnation_of(task));
             self.backoff_until = now + BACKOFF;
@@ -449,6 +335,125 @@ impl Agent {
         }
     }
 
+    /// Lets the change that this node runs continue without `nodes`. See
+    /// [`RingChange::give_up_on`].
+    pub(crate) fn give_up_on(
+        &mut self,
+        now: Time,
+        nodes: &BTreeSet<NodeId>,
+        out: &mut AgentOutbox,
+    ) {
+        if let Some(active) = &mut self.active {
+            active.machine.give_up_on(nodes);
+            self.drive(now, out);
+        }
+    }
+
+    /// Records the latency of a client request that this node coordinates. The running change slows
+    /// down when clients have to wait.
+    #[inline]
+    pub(crate) fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+        if let Some(active) = &mut self.active {
+            active.machine.on_client_answer(now, from, now.since(sent));
+        }
+    }
+
+    /// Sets the limits of the changes that this node starts from now on.
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
+    /// Returns the id that the next change will get.
+    pub(crate) fn next_change(&self) -> ChangeId {
+        ChangeId { term: self.election.hard_state().term, number: self.changes_led }
+    }
+
+    /// Returns the change that this node runs.
+    pub fn change(&self) -> Option<(ChangeId, &RingChange)> {
+        self.active.as_ref().map(|active| (active.id, &active.machine))
+    }
+}
+
+/// Choosing a task.
+impl Agent {
+    /// Starts the next task, if this node leads and is idle.
+    pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
+        let is_leading = self.election.is_ready_to_propose() && self.has_taken_over();
+        if !is_leading || self.active.is_some() {
+            return;
+        }
+        if now >= self.backoff_until {
+            self.backoffs.clear();
+        }
+
+        let record = self.election.committed().record();
+        // Even a single node needs repairs, because only a repair purges tombstones.
+        let needs_repair =
+            now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
+        let task = match self.next_task(now) {
+            Some(task) => task,
+            None if needs_repair => LeaderTask::Repair,
+            None => return,
+        };
+
+        let topology = Arc::clone(self.election.committed());
+        let machine = match task {
+            LeaderTask::ReplaceVoters => RingChange::replace_voters(topology, now),
+            LeaderTask::HandOff(node) => RingChange::new(topology, Change::HandOff(node), now),
+            LeaderTask::Restore(node) => RingChange::restore_online(topology, node, now),
+            LeaderTask::Repair => RingChange::new(topology, Change::Repair, now),
+        };
+        out.events.push(AgentEvent::ChangeBegun { change: self.next_change(), task });
+        self.begin(now, machine, Some(task), out);
+    }
+
+    /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members),
+    /// and O(ranges) for each recovering member.
+    pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
+        let record = self.election.committed().record();
+        if record.change.is_some() {
+            return None;
+        }
+
+        let is_up = |node| self.membership.is_up(node);
+        let live_members =
+            record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
+
+        for node in live_members.clone() {
+            let task = LeaderTask::HandOff(node);
+            let has_foreign_data = self.membership.self_report(node).condition.has_foreign_data;
+            if has_foreign_data && !self.is_backing_off(task, now) {
+                return Some(task);
+            }
+        }
+
+        // A leader that has left the ring restores no member, because it is about to stop. The
+        // restored member would be left without any voter, whereas an unrestored member regains its
+        // vote when it is started alone.
+        let is_member = record.members.iter().any(|member| member.id == self.me);
+        if is_member {
+            for node in live_members {
+                let task = LeaderTask::Restore(node);
+                let is_restorable = self.is_recovering(node) && self.awaited_by(node).is_empty();
+                if is_restorable && !self.is_backing_off(task, now) {
+                    return Some(task);
+                }
+            }
+        }
+
+        // Replace voters last, because a restore may give a voter its lost vote back.
+        let next_voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node));
+        if next_voters.is_some() && !self.is_backing_off(LeaderTask::ReplaceVoters, now) {
+            return Some(LeaderTask::ReplaceVoters);
+        }
+        None
+    }
+
+    /// Returns true if `task` ran recently, and the node that it serves has not restarted since.
+    fn is_backing_off(&self, task: LeaderTask, now: Time) -> bool {
+        now < self.backoff_until && self.backoffs.get(&task) == Some(&self.incarnation_of(task))
+    }
+
     /// Returns the gossiped incarnation of the node that `task` serves, or 0 if it serves none. A
     /// restart raises the incarnation, which ends the task's back-off.
     fn incarnation_of(&self, task: LeaderTask) -> u64 {
@@ -458,6 +463,22 @@ impl Agent {
                 self.membership.self_report(node).incarnation
             }
         }
+    }
+
+    /// Like [`awaited_by`], as far as this node knows from gossip.
+    pub fn awaited_by(&self, node: NodeId) -> Vec<NodeId> {
+        let is_up = |node| self.membership.is_up(node);
+        awaited_by(self.election.committed(), node, is_up, |node| self.is_recovering(node))
+    }
+
+    /// Returns true if gossip says that `node` has lost its vote.
+    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.membership.self_report(node).condition.lost_vote
+    }
+
+    /// Returns true if gossip says that `node` has lost data and is not restored yet.
+    pub fn is_recovering(&self, node: NodeId) -> bool {
+        self.membership.self_report(node).condition.recovering
     }
 }
 

@@ -19,8 +19,8 @@
 //! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the
 //!    replies, the *winner*, is at least as new as every write acknowledged before the get began
 //!    (KV-3).
-//! 2. **Write back**, called `repair` in the code. The get answers only when a write quorum has the
-//!    winner or a newer version, so every later read finds it too (KV-5).
+//! 2. **Write back.** The get answers only when a write quorum has the winner or a newer version,
+//!    so every later read finds it too (KV-5).
 //!
 //! A newer version that turns up during the write-back does not replace the winner. That version
 //! was not acknowledged when the get began, so it can be ordered after the get. But if a replica
@@ -69,13 +69,13 @@ pub struct Get {
     /// The newest entry of the quorum, once it is known.
     winner: Option<Entry>,
     /// The replicas and the quorum for the write-back.
-    repair_plan: WritePlan,
+    write_plan: WritePlan,
     /// The write-back of the winner. Boxed, because replicas usually agree.
-    repair: Option<Box<QuorumWrite>>,
+    write_back: Option<Box<QuorumWrite>>,
     /// The plan for reading again, if the ring has changed during the write-back.
     newer_plan: Option<Box<ReadPlan>>,
-    /// The replicas that were read and have stored the write-back. Unlike the votes in `repair`,
-    /// this survives a ring change.
+    /// The replicas that were read and have stored the write-back. Unlike the votes in
+    /// `write_back`, this survives a ring change.
     written_back: NodeList,
     /// Set if the level is a majority, so the answer waits until a write quorum has the winner.
     is_blocking: bool,
@@ -100,7 +100,7 @@ pub struct Get {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum GetState {
-    /// The get is reading, or writing back if `repair` is set. The client is waiting.
+    /// The get is reading, or writing back if `write_back` is set. The client is waiting.
     Open,
     /// The client has its answer. Replies may still arrive.
     Answered,
@@ -109,13 +109,25 @@ enum GetState {
     Closed,
 }
 
+/// What the replies so far mean for an open get.
+enum Verdict {
+    /// The client can be answered with the winner.
+    Ready,
+    /// The read or the write-back needs more replies.
+    Pending,
+    /// The ballot of an update is above the winner.
+    Outvoted,
+    /// The read or the write-back cannot reach its quorum.
+    Lost,
+}
+
 impl Operation {
-    /// Starts a get that reads by `plan` and repairs stale replicas by `repair`. Replicas that are
+    /// Starts a get that reads by `plan` and writes back by `write_plan`. Replicas that are
     /// `absent` (believed dead) are asked last.
     #[inline]
     pub fn get(
         plan: ReadPlan,
-        repair: WritePlan,
+        write_plan: WritePlan,
         key: Key,
         cache: CacheMode,
         absent: NodeList,
@@ -123,10 +135,10 @@ impl Operation {
         deadline: Time,
     ) -> Operation {
         Operation::Get(Get {
-            read: QuorumRead::new(staying_first(plan, &repair), key, cache, absent),
+            read: QuorumRead::new(staying_first(plan, &write_plan), key, cache, absent),
             winner: None,
-            repair_plan: repair,
-            repair: None,
+            write_plan,
+            write_back: None,
             newer_plan: None,
             written_back: NodeList::NONE,
             is_blocking: plan.blocking_repair,
@@ -142,78 +154,6 @@ impl Operation {
             deadline,
         })
     }
-
-    /// Sets the hedge delay of a get that starts `now`. `None` disables hedging.
-    pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
-        let get = self.as_get();
-        get.hedge_delay = hedge.unwrap_or(Duration::MAX);
-        get.hedge_at = now + get.hedge_delay;
-        get.retry_at = get.hedge_at.min(now + RETRY_EVERY);
-    }
-
-    /// Returns `true` if a get is writing back, although a reply that it still expects may make
-    /// that unnecessary. The driver may withhold these writes, as it does hedges.
-    pub(crate) fn is_speculative(&self) -> bool {
-        let Operation::Get(get) = self else { return false };
-        get.is_open() && get.repair.is_some() && get.read.awaits_version()
-    }
-
-    /// Reports that the driver did not send the last request to `node`. If that was a get's hedge
-    /// or write-back, and not a resend, the get tries again at `until`. Treating the request as
-    /// lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
-    pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
-        let Operation::Get(get) = self else { return };
-        let is_first_copy = match &mut get.repair {
-            Some(repair) => repair.progress.withhold(node),
-            None => get.read.progress.withhold(node),
-        };
-        if is_first_copy {
-            get.withheld_until = until;
-        }
-    }
-
-    /// Continues the get under newer plans. If it is already writing back, the winner stays.
-    /// [`Operation::replan_put`] explains `may_keep_answers` and the result.
-    pub(crate) fn replan_get(
-        &mut self,
-        plan: ReadPlan,
-        repair_plan: WritePlan,
-        may_keep_answers: bool,
-    ) -> bool {
-        let get = self.as_get();
-        if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
-            return true;
-        }
-
-        get.replan.adopt(plan.epoch);
-        get.repair_plan = repair_plan;
-        if let Some(repair) = &mut get.repair {
-            get.newer_plan = Some(Box::new(plan));
-            repair.replan(repair_plan, may_keep_answers)
-        } else {
-            get.replan_read(plan, may_keep_answers)
-        }
-    }
-
-    /// Returns the number of distinct versions that a get has seen; 0 for other operations.
-    pub(crate) fn versions_seen(&self) -> usize {
-        let Operation::Get(get) = self else { return 0 };
-        let versions: BTreeSet<Version> =
-            get.read.versions().filter_map(|(_, version)| version).collect();
-        versions.len()
-    }
-
-    /// Returns the highest floor among the replicas that had no entry; zero unless this is a get.
-    pub(crate) fn floor(&self) -> Version {
-        if let Operation::Get(get) = self { get.read.floor } else { Version::ZERO }
-    }
-
-    fn as_get(&mut self) -> &mut Get {
-        let Operation::Get(get) = self else {
-            unreachable!("the driver treats another operation as a get")
-        };
-        get
-    }
 }
 
 impl Get {
@@ -222,12 +162,12 @@ impl Get {
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == GetState::Open {
             match self.advance() {
-                VoteResult::Won => return self.answer(),
-                VoteResult::Lost if self.is_repair_outvoted() => self.state = GetState::Outvoted,
+                Verdict::Ready => return self.answer(),
+                Verdict::Pending => {}
+                Verdict::Outvoted => self.state = GetState::Outvoted,
                 // A replica has sent a newer topology, under which the get may still succeed.
-                VoteResult::Lost if self.replan.topology.is_some() => {}
-                VoteResult::Lost => return self.give_up(Outcome::Failed),
-                VoteResult::Pending => {}
+                Verdict::Lost if self.replan.topology.is_some() => {}
+                Verdict::Lost => return self.give_up(Outcome::Failed),
             }
 
             // The deadline comes after the verdict, so that a get with a quorum still succeeds.
@@ -257,28 +197,24 @@ impl Get {
     /// Returns the next request of the write-back if one has begun, or else of the read.
     #[inline]
     fn next_send(&mut self) -> Step<'_> {
-        let Some(repair) = &mut self.repair else { return self.read.poll() };
+        let Some(write_back) = &mut self.write_back else { return self.read.poll() };
         let may_ask_new_replicas = true;
-        match repair.progress.next_send(may_ask_new_replicas) {
-            Some(replica) => replica.step(&repair.request),
+        match write_back.progress.next_send(may_ask_new_replicas) {
+            Some(replica) => replica.step(&write_back.request),
             None => Step::Wait,
         }
     }
 
-    fn is_repair_outvoted(&self) -> bool {
-        self.repair.as_ref().is_some_and(|repair| repair.is_outvoted())
-    }
-
-    fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {
-        self.is_blocking = plan.blocking_repair;
-        self.read.replan(staying_first(plan, &self.repair_plan), may_keep_answers)
-    }
-
-    /// Advances an open get. Returns `Won` once the client can be answered.
+    /// Advances an open get, by queuing the requests that it needs next.
     #[inline]
-    fn advance(&mut self) -> VoteResult {
-        if let Some(repair) = &self.repair {
-            return repair.progress.tally.verdict();
+    fn advance(&mut self) -> Verdict {
+        if let Some(write_back) = &self.write_back {
+            return match write_back.progress.tally.verdict() {
+                VoteResult::Won => Verdict::Ready,
+                VoteResult::Pending => Verdict::Pending,
+                VoteResult::Lost if write_back.is_outvoted() => Verdict::Outvoted,
+                VoteResult::Lost => Verdict::Lost,
+            };
         }
 
         match self.read.progress.tally.verdict() {
@@ -286,15 +222,14 @@ impl Get {
             // A quorum has answered, but the value of the newest version has not arrived yet.
             VoteResult::Won => {}
             VoteResult::Pending => self.read.ask_quorum(),
-            VoteResult::Lost => return VoteResult::Lost,
+            VoteResult::Lost => return Verdict::Lost,
         }
-        VoteResult::Pending
+        Verdict::Pending
     }
 
-    /// Ends the read, and starts a write-back if one is needed. Returns `Pending` if the answer
-    /// must wait for the write-back, or if the get is outvoted.
+    /// Ends the read, and starts a write-back if one is needed.
     #[inline]
-    fn pick_winner(&mut self) -> VoteResult {
+    fn pick_winner(&mut self) -> Verdict {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
 
@@ -303,15 +238,15 @@ impl Get {
         let is_above_winner = newest.is_none_or(|newest| self.ballot > newest);
         let has_rival_update = is_above_winner && self.ballot > self.read.floor;
         if has_rival_update && self.heeds_ballots && self.is_blocking {
-            self.state = GetState::Outvoted;
-            return VoteResult::Pending;
+            return Verdict::Outvoted;
         }
 
         // While a ring change moves the key, the replicas that were read may agree on an entry that
         // the new owners lack.
-        let is_moving = self.is_blocking && self.repair_plan.next.is_some();
-        let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
-        if needs_repair { self.read_repair() } else { VoteResult::Won }
+        let is_moving = self.is_blocking && self.write_plan.next.is_some();
+        let needs_write_back =
+            is_moving || self.read.versions().any(|(_, version)| version != newest);
+        if needs_write_back { self.start_write_back() } else { Verdict::Ready }
     }
 
     /// Sends the winner to stale replicas.
@@ -319,39 +254,39 @@ impl Get {
     /// If the level is a majority and no write quorum is known to have the winner, writes to every
     /// live replica that may lack it, and returns `Pending` so that the client waits. Otherwise
     /// writes only to replicas known to be stale.
-    fn read_repair(&mut self) -> VoteResult {
-        let Some(winner) = &self.winner else { return VoteResult::Won };
-        let mut repair = self.new_repair(winner);
+    fn start_write_back(&mut self) -> Verdict {
+        let Some(winner) = &self.winner else { return Verdict::Ready };
+        let mut write_back = self.new_write_back(winner);
         for (node, version) in self.read.versions() {
             if version >= Some(winner.version) {
-                repair.count(node);
+                write_back.count_as_stored(node);
             }
         }
 
-        let repair = self.repair.insert(repair);
-        if self.is_blocking && repair.progress.tally.verdict() != VoteResult::Won {
-            repair.send_to_alive();
-            return VoteResult::Pending;
+        let write_back = self.write_back.insert(write_back);
+        if self.is_blocking && write_back.progress.tally.verdict() != VoteResult::Won {
+            write_back.send_to_alive();
+            return Verdict::Pending;
         }
 
         // Of the replicas that replied, this reaches only the stale ones, because `send_to` skips
         // those counted above.
-        repair.send_to(|node| self.read.progress.acks.contains(node));
-        VoteResult::Won
+        write_back.send_to(|node| self.read.progress.acks.contains(node));
+        Verdict::Ready
     }
 
-    fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {
+    fn new_write_back(&self, winner: &Entry) -> Box<QuorumWrite> {
         let key = self.read.key.clone();
         let absent = self.read.progress.absent;
-        let mut repair = Box::new(QuorumWrite::new(
-            self.repair_plan,
+        let mut write_back = Box::new(QuorumWrite::new(
+            self.write_plan,
             key,
             winner.clone(),
             Origin::ReadRepair,
             absent,
         ));
-        repair.heeds_ballots = self.heeds_ballots && self.is_blocking;
-        repair
+        write_back.heeds_ballots = self.heeds_ballots && self.is_blocking;
+        write_back
     }
 
     /// Answers the client with the winner.
@@ -359,8 +294,8 @@ impl Get {
         self.state = GetState::Answered;
 
         // The write-backs that the driver has withheld are no longer needed.
-        if let Some(repair) = &mut self.repair {
-            repair.progress.set_state(Idle, |replica| replica.state == Withheld);
+        if let Some(write_back) = &mut self.write_back {
+            write_back.progress.set_state(Idle, |replica| replica.state == Withheld);
         }
 
         // Report only stale replicas as repaired. A replica that was slow to answer the read got
@@ -392,9 +327,11 @@ impl Get {
 
     /// Describes the quorum that is missing: the write-back's if one has begun, or else the read's.
     pub(super) fn missing(&self) -> MissingReplicas {
-        match &self.repair {
-            Some(repair) => {
-                MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) }
+        match &self.write_back {
+            Some(write_back) => {
+                let blames_in_flight = true;
+                let acks = write_back.progress.nodes(is_done);
+                MissingReplicas { acks, ..write_back.missing(blames_in_flight) }
             }
             None => self.read.missing(),
         }
@@ -403,25 +340,29 @@ impl Get {
     /// Returns `true` if no request is queued or in flight.
     fn is_quiet(&self) -> bool {
         self.read.progress.is_quiet()
-            && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
+            && self.write_back.as_ref().is_none_or(|write_back| write_back.progress.is_quiet())
     }
+}
 
+/// Replies. They update the read and the write-back, and the next poll draws the conclusion.
+impl Get {
     /// Passes a reply or a refusal to the read or to the write-back.
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let is_reading = self.repair.is_none() && self.state != GetState::Answered;
-        let was_asked = self.read.progress.get_if_asked(from).is_some();
+        let is_reading = self.write_back.is_none() && self.state != GetState::Answered;
+        let was_read = self.read.progress.get_if_asked(from).is_some();
         match answer {
-            Ok(Reply::Value { entry, floor, ballot, .. }) if was_asked => {
+            Ok(Reply::Value { entry, floor, ballot, .. }) if was_read => {
                 let version = entry.as_ref().map(|entry| entry.version);
                 self.read.on_value(from, entry, floor);
                 self.on_read_reply(from, version, ballot);
             }
-            Ok(Reply::Version { version, floor, ballot, .. }) if was_asked => {
-                self.read.on_version(from, version, floor, false);
+            Ok(Reply::Version { version, floor, ballot, .. }) if was_read => {
+                let with_value = false;
+                self.read.on_version(from, version, floor, with_value);
                 self.on_read_reply(from, version, ballot);
             }
-            Ok(reply) => self.on_other_reply(from, reply, was_asked),
+            Ok(reply) => self.on_other_reply(from, reply, was_read),
             Err(refusal) if is_reading => self.read.on_refusal(from, refusal, &mut self.replan),
             Err(refusal) => self.on_late_refusal(from, refusal),
         }
@@ -430,7 +371,7 @@ impl Get {
     /// Handles a reply to the write-back, or to a topology that was sent to a replica that is
     /// behind. `was_read` is set if the get has also sent that replica a read.
     fn on_other_reply(&mut self, from: NodeId, reply: Reply, was_read: bool) {
-        let Some(repair) = &mut self.repair else {
+        let Some(write_back) = &mut self.write_back else {
             if let Reply::Fenced { epoch, .. } = reply {
                 self.read.progress.on_fenced(from, epoch);
             }
@@ -443,7 +384,7 @@ impl Get {
         if was_read && matches!(reply, Reply::Stored { .. }) {
             self.written_back.push(from);
         }
-        repair.on_reply(from, Ok(reply), &mut self.replan);
+        write_back.on_reply(from, Ok(reply), &mut self.replan);
     }
 
     /// Acts on the `version` that a replica has reported, which may shorten the write-back or make
@@ -457,45 +398,41 @@ impl Get {
         // If a quorum now agrees on an older version, the get returns that one. After a ring
         // change it cannot, because the replicas that were read may no longer be a quorum.
         let has_ring_changed = self.newer_plan.is_some();
-        if !has_ring_changed && self.read.fall_back(&self.repair_plan, self.ballot) {
+        if !has_ring_changed && self.read.fall_back(&self.write_plan, self.ballot) {
             self.discard_winner();
             return;
         }
 
         // A replica that has the winner, or a newer version, needs no write-back.
-        let Some(repair) = &mut self.repair else { return };
-        if version >= Some(repair.version) && !repair.is_outvoted_by(ballot) {
-            repair.count(from);
+        let Some(write_back) = &mut self.write_back else { return };
+        if version >= Some(write_back.version) && !write_back.is_outvoted_by(ballot) {
+            write_back.count_as_stored(from);
         }
 
         // After the last reply the write-back is no longer speculative, so send what was withheld.
-        if !self.read.awaits_version() && repair.progress.tally.verdict() == VoteResult::Pending {
-            repair.progress.release();
+        if !self.read.awaits_version() && write_back.progress.tally.verdict() == VoteResult::Pending
+        {
+            write_back.progress.release();
         }
-    }
-
-    /// Abandons the write-back, so that the next poll picks a winner again.
-    fn discard_winner(&mut self) {
-        self.winner = None;
-        self.repair = None;
-        self.written_back = NodeList::NONE;
     }
 
     /// Handles a refusal that arrives after the read phase. A refusal does not name its request.
     /// `Recovering` is taken to refuse the read, and any other refusal the write-back.
     fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
-        if let Some(repair) = &mut self.repair {
-            let is_current_owner = self.repair_plan.current.replicas.contains(from);
+        if let Some(write_back) = &mut self.write_back {
+            let is_current_owner = self.write_plan.current.replicas.contains(from);
             match refusal {
                 // The replica is gaining the key in a ring change, and already has the range's
                 // floor. The current owners were in sync when that floor was raised, so whichever
                 // of them streams the range will send the winner. The replica counts as having it.
-                Refusal::BelowFloor { floor } if floor >= repair.version && !is_current_owner => {
-                    repair.count(from);
+                Refusal::BelowFloor { floor }
+                    if floor >= write_back.version && !is_current_owner =>
+                {
+                    write_back.count_as_stored(from);
                     return;
                 }
                 Refusal::Recovering => {}
-                refusal => repair.on_reply(from, Err(refusal), &mut self.replan),
+                refusal => write_back.on_reply(from, Err(refusal), &mut self.replan),
             }
         }
 
@@ -512,19 +449,35 @@ impl Get {
     /// A healthy replica then lacks the winner although its floor covers that version, so the key
     /// was deleted and the tombstone purged. A deleted value must never reappear (KV-7).
     fn discard_winner_if_deleted(&mut self) {
-        let Some(repair) = &self.repair else { return };
-        if repair.floor.is_none() {
+        let Some(write_back) = &self.write_back else { return };
+        if write_back.floor.is_none() {
             return;
         }
-        self.read.forget(repair.version);
+        self.read.forget(write_back.version);
         self.discard_winner();
 
         // After a ring change, the replicas that were read may no longer be a quorum.
         if let Some(plan) = self.newer_plan.take() {
-            self.replan_read(*plan, false);
+            let may_keep_answers = false;
+            self.replan_read(*plan, may_keep_answers);
         }
     }
 
+    /// Abandons the write-back, so that the next poll picks a winner again.
+    fn discard_winner(&mut self) {
+        self.winner = None;
+        self.write_back = None;
+        self.written_back = NodeList::NONE;
+    }
+
+    fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {
+        self.is_blocking = plan.blocking_repair;
+        self.read.replan(staying_first(plan, &self.write_plan), may_keep_answers)
+    }
+}
+
+/// Timers: resends, hedges and the deadline.
+impl Get {
     pub(super) fn wake_at(&self) -> Time {
         if self.state == GetState::Open {
             self.retry_at.min(self.withheld_until).min(self.deadline)
@@ -542,8 +495,8 @@ impl Get {
 
         // Either timer queues the withheld requests again.
         self.withheld_until = Time::NEVER;
-        match &mut self.repair {
-            Some(repair) => repair.progress.release(),
+        match &mut self.write_back {
+            Some(write_back) => write_back.progress.release(),
             None => self.read.progress.release(),
         }
         if now >= self.retry_at {
@@ -552,21 +505,21 @@ impl Get {
     }
 
     /// Resends the read or the write-back, and sets the retry timer again. From `hedge_at` on, a
-    /// read also hedges (*widens*).
+    /// read also hedges.
     fn retry(&mut self, now: Time) {
-        let mut widened = false;
-        match (self.state, &mut self.repair) {
+        let mut has_hedged = false;
+        match (self.state, &mut self.write_back) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
-            (GetState::Open, None) => widened = self.read.widen(),
-            (GetState::Open, Some(repair)) if repair.is_outvoted() => {
+            (GetState::Open, None) => has_hedged = self.read.widen(),
+            (GetState::Open, Some(write_back)) if write_back.is_outvoted() => {
                 self.state = GetState::Outvoted
             }
-            (GetState::Open, Some(repair)) => repair.retry(),
+            (GetState::Open, Some(write_back)) => write_back.retry(),
             _ => {}
         }
 
         // Replicas that were asked just now get as much time as the first ones.
-        let wait = if widened { self.hedge_delay.min(RETRY_EVERY) } else { RETRY_EVERY };
+        let wait = if has_hedged { self.hedge_delay.min(RETRY_EVERY) } else { RETRY_EVERY };
         self.retry_at = now + wait;
         if now < self.hedge_at {
             self.retry_at = self.retry_at.min(self.hedge_at);
@@ -574,12 +527,87 @@ impl Get {
     }
 }
 
+/// The driver's calls for hedging, ring changes and inspection.
+impl Operation {
+    /// Sets the hedge delay of a get that starts `now`. `None` disables hedging.
+    pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
+        let get = self.as_get();
+        get.hedge_delay = hedge.unwrap_or(Duration::MAX);
+        get.hedge_at = now + get.hedge_delay;
+        get.retry_at = get.hedge_at.min(now + RETRY_EVERY);
+    }
+
+    /// Returns `true` if a get is writing back, although a reply that it still expects may make
+    /// that unnecessary. The driver may withhold these writes, as it does hedges.
+    pub(crate) fn is_speculative(&self) -> bool {
+        let Operation::Get(get) = self else { return false };
+        get.is_open() && get.write_back.is_some() && get.read.awaits_version()
+    }
+
+    /// Reports that the driver did not send the last request to `node`. If that was a get's hedge
+    /// or write-back, and not a resend, the get tries again at `until`. Treating the request as
+    /// lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
+    pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
+        let Operation::Get(get) = self else { return };
+        let is_first_copy = match &mut get.write_back {
+            Some(write_back) => write_back.progress.withhold(node),
+            None => get.read.progress.withhold(node),
+        };
+        if is_first_copy {
+            get.withheld_until = until;
+        }
+    }
+
+    /// Continues the get under newer plans. If it is already writing back, the winner stays.
+    /// [`Operation::replan_put`] explains `may_keep_answers` and the result.
+    pub(crate) fn replan_get(
+        &mut self,
+        plan: ReadPlan,
+        write_plan: WritePlan,
+        may_keep_answers: bool,
+    ) -> bool {
+        let get = self.as_get();
+        if plan.epoch <= get.write_plan.epoch || get.state != GetState::Open {
+            return true;
+        }
+
+        get.replan.adopt(plan.epoch);
+        get.write_plan = write_plan;
+        if let Some(write_back) = &mut get.write_back {
+            get.newer_plan = Some(Box::new(plan));
+            write_back.replan(write_plan, may_keep_answers)
+        } else {
+            get.replan_read(plan, may_keep_answers)
+        }
+    }
+
+    /// Returns the number of distinct versions that a get has seen; 0 for other operations.
+    pub(crate) fn versions_seen(&self) -> usize {
+        let Operation::Get(get) = self else { return 0 };
+        let versions: BTreeSet<Version> =
+            get.read.versions().filter_map(|(_, version)| version).collect();
+        versions.len()
+    }
+
+    /// Returns the highest floor among the replicas that had no entry; zero unless this is a get.
+    pub(crate) fn floor(&self) -> Version {
+        if let Operation::Get(get) = self { get.read.floor } else { Version::ZERO }
+    }
+
+    fn as_get(&mut self) -> &mut Get {
+        let Operation::Get(get) = self else {
+            unreachable!("the driver treats another operation as a get")
+        };
+        get
+    }
+}
+
 /// Reorders a majority read during a ring change, so that it first asks the replicas that keep the
 /// key. They count in both rings, so no write-back is needed if they agree.
 #[inline]
-fn staying_first(mut plan: ReadPlan, repair: &WritePlan) -> ReadPlan {
+fn staying_first(mut plan: ReadPlan, write_plan: &WritePlan) -> ReadPlan {
     if plan.blocking_repair
-        && let Some(next) = &repair.next
+        && let Some(next) = &write_plan.next
     {
         let leaving = plan.current.replicas.without(&next.replicas);
         plan.current.replicas = plan.current.replicas.without(&leaving);

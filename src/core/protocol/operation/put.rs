@@ -39,7 +39,7 @@
 //!   may not have seen the put. The driver reruns the put through Paxos (`update.rs`).
 
 use super::progress::PendingReplan;
-use super::write::QuorumWrite;
+use super::write::{HintScope, QuorumWrite};
 use super::{Goal, NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
@@ -59,7 +59,7 @@ pub struct Put {
     restarts: u8,
     /// Versions later than this count as being from the future.
     horizon: Time,
-    /// Set if a version from the future hides the put's current version.
+    /// Set by a reply with a version from the future, until [`Operation::set_version`].
     is_hidden: bool,
     /// Set once the put has asked for a new version because it was hidden.
     has_restarted_as_hidden: bool,
@@ -156,8 +156,7 @@ impl Put {
     /// Asks for hints for the replicas that are believed dead, then reports success.
     #[inline]
     fn answer(&mut self) -> Step<'static> {
-        let is_over = false;
-        if let Some(target) = self.write.next_hint(is_over) {
+        if let Some(target) = self.write.next_hint(HintScope::Unasked) {
             return Step::Hint { target };
         }
 
@@ -177,7 +176,7 @@ impl Put {
         if !is_over {
             return Step::Wait;
         }
-        if let Some(target) = self.write.next_hint(is_over) {
+        if let Some(target) = self.write.next_hint(HintScope::AllUnreached) {
             return Step::Hint { target };
         }
 
@@ -185,6 +184,41 @@ impl Put {
         Step::Drained
     }
 
+    #[inline]
+    pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
+        if let Some(floor) = self.future_version_in(&answer) {
+            // The reply shows that the put is hidden. Treat it like a refusal by a floor: the
+            // replica has not applied the put, but accepts a higher version.
+            answer = Err(Refusal::BelowFloor { floor });
+            self.is_hidden = true;
+            self.write.floor = self.write.floor.max(Some(floor));
+        }
+        self.write.on_reply(from, answer, &mut self.replan);
+    }
+
+    pub(super) fn wake_at(&self) -> Time {
+        if self.state == PutState::Open { self.retry_at.min(self.deadline) } else { self.deadline }
+    }
+
+    pub(super) fn on_time(&mut self, now: Time) {
+        self.timed_out |= now >= self.deadline;
+        match self.state {
+            // Only an open put can give up, and the client must get its answer at the deadline.
+            PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
+            PutState::Open if !self.timed_out && now >= self.retry_at => {
+                // Resending is safe because replicas keep the newest version, so a duplicate
+                // changes nothing.
+                self.write.retry();
+                self.has_waited = true;
+                self.retry_at = now + RETRY_EVERY;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Rare cases and failure.
+impl Put {
     /// Handles the rare cases and the failure of a put that has not succeeded. Returns `None` if
     /// the put should keep sending and waiting.
     ///
@@ -238,28 +272,6 @@ impl Put {
         Some(Step::Outvoted(Goal::Put(entry.clone())))
     }
 
-    /// Asks for a version above the version from the future that hides the put.
-    #[inline]
-    fn restart_if_hidden(&mut self) -> Option<Step<'static>> {
-        if !self.is_hidden || !self.may_restart() {
-            return None;
-        }
-        // `on_reply` has recorded the version from the future as a floor.
-        let floor = self.write.floor?;
-        // Wait for a quorum, because fewer replicas might all lack the highest version.
-        if !self.write.has_quorum_of_replies() {
-            return None;
-        }
-
-        self.state = PutState::AwaitingVersion;
-        self.has_restarted_as_hidden = true;
-        let above = match self.write.newer {
-            Some(newer) => newer.max(floor),
-            None => floor,
-        };
-        Some(Step::NewVersion { above })
-    }
-
     /// Returns `true` if a put that has missed its quorum should still wait for replies.
     fn awaits_better_outcome(&self) -> bool {
         // A hidden put restarts once a quorum has replied. On a busy key, a version chosen from
@@ -277,6 +289,32 @@ impl Put {
         self.write.may_prove_untouched() || self.write.can_win_above_floor()
     }
 
+    /// Ends a put without a quorum: asks for hints, then reports it as failed or indeterminate.
+    fn give_up(&mut self) -> Step<'static> {
+        let is_untouched = self.write.is_untouched();
+
+        // Keep hints only for an indeterminate put. An untouched put is about to be reported as
+        // failed, so no hint may deliver it later.
+        if !is_untouched && let Some(target) = self.write.next_hint(HintScope::AllUnreached) {
+            return Step::Hint { target };
+        }
+
+        // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
+        self.state = PutState::Closed;
+        let missing = self.write.missing(self.timed_out);
+        let outcome =
+            if is_untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
+        Step::Answer(outcome)
+    }
+}
+
+/// Restarting with a higher version:
+///
+/// 1. A reply shows that the version is too low: a floor refuses it, or a version from the future
+///    hides it. `on_reply` records either in `write.floor`.
+/// 2. `poll` returns [`Step::NewVersion`], and the put is `AwaitingVersion`.
+/// 3. The driver calls [`Operation::set_version`], which discards the replies and reopens the put.
+impl Put {
     /// Asks for a version above the floor that has refused the put.
     fn restart_above_floor(&mut self) -> Option<Step<'static>> {
         // A put that a replica may have applied could take effect twice, once under each version.
@@ -292,42 +330,30 @@ impl Put {
         Some(Step::NewVersion { above })
     }
 
-    /// Ends a put without a quorum: asks for hints, then reports it as failed or indeterminate.
-    fn give_up(&mut self) -> Step<'static> {
-        let is_untouched = self.write.is_untouched();
-
-        // Keep hints only for an indeterminate put. An untouched put is about to be reported as
-        // failed, so no hint may deliver it later.
-        let is_over = true;
-        if let Some(target) = self.write.next_hint(is_over)
-            && !is_untouched
-        {
-            return Step::Hint { target };
+    /// Asks for a version above the version from the future that hides the put.
+    #[inline]
+    fn restart_if_hidden(&mut self) -> Option<Step<'static>> {
+        if !self.is_hidden || !self.may_restart() {
+            return None;
+        }
+        let floor = self.write.floor?;
+        // Wait for a quorum, because fewer replicas might all lack the highest version.
+        if !self.write.has_quorum_of_replies() {
+            return None;
         }
 
-        // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
-        self.state = PutState::Closed;
-        let missing = self.write.missing(self.timed_out);
-        let outcome =
-            if is_untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
-        Step::Answer(outcome)
+        self.state = PutState::AwaitingVersion;
+        self.has_restarted_as_hidden = true;
+        let above = match self.write.newer {
+            Some(newer) => newer.max(floor),
+            None => floor,
+        };
+        Some(Step::NewVersion { above })
     }
 
     /// Returns `true` if the put may ask for another version.
     fn may_restart(&self) -> bool {
         self.state == PutState::Open && !self.timed_out && self.restarts < MAX_NEW_VERSIONS
-    }
-
-    #[inline]
-    pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
-        if let Some(floor) = self.future_version_in(&answer) {
-            // The reply shows that the put is hidden. Treat it like a refusal by a floor: the
-            // replica has not applied the put, but accepts a higher version.
-            answer = Err(Refusal::BelowFloor { floor });
-            self.is_hidden = true;
-            self.write.floor = self.write.floor.max(Some(floor));
-        }
-        self.write.on_reply(from, answer, &mut self.replan);
     }
 
     /// Returns the version or the floor in a reply, if it is from the future and hides a put that
@@ -353,26 +379,6 @@ impl Put {
 
         let hides_put = version >= put_version && version.time > self.horizon;
         if self.state == PutState::Open && hides_put { Some(version) } else { None }
-    }
-
-    pub(super) fn wake_at(&self) -> Time {
-        if self.state == PutState::Open { self.retry_at.min(self.deadline) } else { self.deadline }
-    }
-
-    pub(super) fn on_time(&mut self, now: Time) {
-        self.timed_out |= now >= self.deadline;
-        match self.state {
-            // Only an open put can give up, and the client must get its answer at the deadline.
-            PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
-            PutState::Open if !self.timed_out && now >= self.retry_at => {
-                // Resending is safe because replicas keep the newest version, so a duplicate
-                // changes nothing.
-                self.write.retry();
-                self.has_waited = true;
-                self.retry_at = now + RETRY_EVERY;
-            }
-            _ => {}
-        }
     }
 }
 

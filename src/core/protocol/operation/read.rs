@@ -153,13 +153,14 @@ impl QuorumRead {
     /// that already count, because they have replied or are expected to.
     ///
     /// Replicas are asked in preference order, those believed dead last. With `wants_value` the
-    /// first one is asked for the value.
+    /// first one is asked for the value. Returns the number of replicas asked.
     fn fill_quorum(
         &mut self,
         mut wants_value: bool,
         is_expected: impl Fn(&ReplicaProgress<Vote>) -> bool,
-    ) {
+    ) -> usize {
         let ProgressTracker { plan, absent, .. } = self.progress;
+        let mut asked = 0;
         for set in std::iter::once(&plan.current).chain(&plan.next) {
             let members =
                 self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
@@ -179,9 +180,11 @@ impl QuorumRead {
                     replica.ask(wants_value);
                     wants_value = false;
                     missing_votes -= 1;
+                    asked += 1;
                 }
             }
         }
+        asked
     }
 
     /// Returns `true` if a replica that was asked has yet to report its version.
@@ -189,28 +192,26 @@ impl QuorumRead {
         self.progress.iter().any(|replica| replica.state == Sent && !replica.vote.has_replied)
     }
 
-    /// Resends to the silent replicas, and hedges: asks one idle replica for each missing reply.
+    /// Resends the overdue requests, and tries to complete the read without their replies.
     /// Returns `false` if it could only resend.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();
 
-        // If a quorum has answered, only the value is missing. More versions would not help.
-        if self.progress.tally.verdict() == VoteResult::Won
-            && (self.fetch_newest() || self.give_up_newest())
-        {
+        // If a quorum has replied, only the newest value is missing. Get it elsewhere, or else do
+        // without it.
+        let has_quorum = self.progress.tally.verdict() == VoteResult::Won;
+        if has_quorum && (self.try_fetch_newest() || self.try_give_up_newest()) {
             return true;
         }
 
-        // The replica that was asked for the value may be dead, so one more is asked for it.
+        // Hedge: fill the quorum as if the overdue replicas will never reply. One of them may owe
+        // the value, so ask for that too.
+        let overdue = self.progress.nodes(|replica| replica.state == Due);
         let wants_value = !self.has_value_reply;
-
-        // Fill the quorum as if the silent replicas will never reply. The retry has made them `Due`
-        // again, but unlike the replicas that this hedge adds, they were not idle before.
-        let idle_before = self.progress.nodes(|replica| replica.state == Idle);
-        self.fill_quorum(wants_value, |replica| {
-            replica.state == Done || (replica.state == Due && idle_before.contains(replica.node))
+        let hedges = self.fill_quorum(wants_value, |replica| {
+            matches!(replica.state, Done | Due) && !overdue.contains(replica.node)
         });
-        self.progress.nodes(|replica| replica.state == Idle) != idle_before
+        hedges > 0
     }
 
     /// Returns each replica that has answered, with its version. A version at or below the floor
@@ -244,14 +245,14 @@ impl QuorumRead {
             .iter()
             .any(|replica| replica.has_version(newest) && replica.is_asked_for_value());
         if !is_fetching {
-            self.fetch_newest();
+            self.try_fetch_newest();
         }
         false
     }
 
     /// Asks one more replica that has the newest version for its value. Returns `false` if there is
     /// none.
-    fn fetch_newest(&mut self) -> bool {
+    fn try_fetch_newest(&mut self) -> bool {
         let newest = self.newest();
         let holder = self
             .progress
@@ -265,14 +266,14 @@ impl QuorumRead {
     /// Discards the votes of replicas that reported the newest version but do not send its value.
     /// This is safe if the replicas with older versions form a quorum, because any quorum gives the
     /// same guarantee. Otherwise it discards nothing, and returns `false`.
-    fn give_up_newest(&mut self) -> bool {
+    fn try_give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self
             .versions()
             .filter(|(_, version)| *version < newest)
             .map(|(node, _)| node)
             .collect();
-        if self.progress.tally_of(others).verdict() != VoteResult::Won {
+        if !self.is_read_quorum(others) {
             return false;
         }
 
@@ -291,30 +292,12 @@ impl QuorumRead {
     /// For example, A has replied with version 1 and B is slow, so a hedge asks C, which has
     /// version 2. Then B replies with version 1 too. A and B are a quorum that agrees, so the get
     /// can ignore C. That is safe, because the network could have lost C's reply.
-    ///
-    /// `write` is the plan of the write-back. `ballot` is the highest Paxos ballot in the replies:
-    /// an update with a ballot above the entry may be about to write without having seen the entry.
     pub fn fall_back(&mut self, write: &WritePlan, ballot: Version) -> bool {
         let Some((entry, sender)) = self.oldest.as_deref().or(self.best.as_ref()) else {
             return false;
         };
         let version = entry.version;
-        let is_newest = self.newest().is_none_or(|newest| version >= newest);
-        let is_deleted = version <= self.floor;
-        let is_outvoted = version < ballot;
-        if is_newest || is_deleted || is_outvoted {
-            return false;
-        }
-
-        // The holders of that version must be both a write quorum and a read quorum.
-        let holders = self.progress.nodes(|replica| replica.has_version(Some(version)));
-        let mut write_tally = Tally::joint(&write.current, write.next.as_ref());
-        for &node in holders.as_slice() {
-            write_tally.ack(node);
-        }
-        if write_tally.verdict() != VoteResult::Won
-            || self.progress.tally_of(holders).verdict() != VoteResult::Won
-        {
+        if !self.may_fall_back_to(version, write, ballot) {
             return false;
         }
 
@@ -326,6 +309,27 @@ impl QuorumRead {
         }
         self.recount();
         true
+    }
+
+    /// Returns `true` if `version` is not the newest, but the get may return it at once. `write`
+    /// is the plan of a write-back, and `ballot` the highest Paxos ballot in the replies.
+    fn may_fall_back_to(&self, version: Version, write: &WritePlan, ballot: Version) -> bool {
+        let is_newest = self.newest().is_none_or(|newest| version >= newest);
+        let is_deleted = version <= self.floor;
+        // An update with a higher ballot may be about to write without having seen this version.
+        let is_outvoted = version < ballot;
+        if is_newest || is_deleted || is_outvoted {
+            return false;
+        }
+
+        // If the holders are a write quorum, the version needs no write-back. If they are a read
+        // quorum, the get needs no other reply.
+        let holders = self.progress.nodes(|replica| replica.has_version(Some(version)));
+        is_write_quorum(holders, write) && self.is_read_quorum(holders)
+    }
+
+    fn is_read_quorum(&self, nodes: NodeList) -> bool {
+        self.progress.tally_of(nodes).verdict() == VoteResult::Won
     }
 
     /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of
@@ -482,4 +486,12 @@ impl QuorumRead {
             replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied)
         })
     }
+}
+
+fn is_write_quorum(nodes: NodeList, plan: &WritePlan) -> bool {
+    let mut tally = Tally::joint(&plan.current, plan.next.as_ref());
+    for &node in nodes.as_slice() {
+        tally.ack(node);
+    }
+    tally.verdict() == VoteResult::Won
 }

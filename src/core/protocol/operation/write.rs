@@ -54,6 +54,16 @@ pub struct QuorumWrite {
     has_untracked_copy: bool,
 }
 
+/// The replicas that [`QuorumWrite::next_hint`] considers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HintScope {
+    /// Only the idle replicas, because those that were asked may still acknowledge.
+    Unasked,
+    /// Also those that were asked, because the put waits for no more replies.
+    AllUnreached,
+}
+
+/// Sending, and counting the replies.
 impl QuorumWrite {
     /// Creates a write that sends nothing yet. The `absent` replicas are believed dead.
     #[inline]
@@ -111,33 +121,6 @@ impl QuorumWrite {
         }
     }
 
-    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it
-    /// permanently. Returns each replica once.
-    ///
-    /// `is_over` means that the put waits for no more replies. Until then, only the replicas that
-    /// were not asked need a hint.
-    pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
-        for replica in self.progress.iter() {
-            let needs_hint = match replica.state {
-                Done | Floored | Outvoted | Failed(Refused) => false,
-                Idle => true,
-                _ => is_over,
-            };
-            if needs_hint && !self.hinted.contains(replica.node) {
-                self.hinted.push(replica.node);
-                return Some(replica.node);
-            }
-        }
-        None
-    }
-
-    /// Counts `node` towards the quorum, because it is known to have this version or a newer one.
-    #[inline]
-    pub fn count(&mut self, node: NodeId) {
-        self.progress.set_state(Done, |replica| replica.node == node);
-        self.progress.tally.ack(node);
-    }
-
     /// Handles the reply from a replica. A newer topology in it goes to `replan`.
     #[inline]
     pub fn on_reply(
@@ -160,16 +143,30 @@ impl QuorumWrite {
         }
     }
 
+    #[inline]
+    fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
+        let Some(replica) = self.progress.get_if_asked(from) else { return };
+        if newer.is_some_and(|newer| newer > self.version) {
+            self.newer = self.newer.max(newer);
+        }
+        if replica.state != Done {
+            self.count_as_stored(from);
+            self.progress.acks.push(from);
+        }
+    }
+
+    /// Counts `node` towards the quorum, because it is known to have this version or a newer one.
+    #[inline]
+    pub fn count_as_stored(&mut self, node: NodeId) {
+        self.progress.set_state(Done, |replica| replica.node == node);
+        self.progress.tally.ack(node);
+    }
+
     /// Returns `true` if a reply with this ballot does not count as a vote. Writes below a majority
     /// ignore ballots.
     #[inline]
     pub fn is_outvoted_by(&self, ballot: Version) -> bool {
         ballot > self.version && self.heeds_ballots && self.progress.plan.is_majority()
-    }
-
-    /// Returns `true` if any replica replied with a higher ballot.
-    pub fn is_outvoted(&self) -> bool {
-        self.progress.iter().any(|replica| replica.state == Outvoted)
     }
 
     fn on_outvoted(&mut self, from: NodeId) {
@@ -185,18 +182,6 @@ impl QuorumWrite {
         self.has_untracked_copy = true;
     }
 
-    #[inline]
-    fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
-        let Some(replica) = self.progress.get_if_asked(from) else { return };
-        if newer.is_some_and(|newer| newer > self.version) {
-            self.newer = self.newer.max(newer);
-        }
-        if replica.state != Done {
-            self.count(from);
-            self.progress.acks.push(from);
-        }
-    }
-
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let plan_epoch = self.progress.plan.epoch;
         let Some(replica) = self.progress.get_if_asked(from) else { return };
@@ -205,7 +190,10 @@ impl QuorumWrite {
         }
 
         replica.state = match refusal {
-            Refusal::Behind { epoch } if epoch < plan_epoch => return replica.on_behind(),
+            Refusal::Behind { epoch } if epoch < plan_epoch => {
+                replica.on_behind();
+                return;
+            }
             Refusal::Stale { topology } if topology.epoch() > plan_epoch => {
                 replan.learn(topology);
                 Outdated
@@ -234,7 +222,74 @@ impl QuorumWrite {
             self.progress.tally.fail(from);
         }
     }
+}
 
+/// What the replies prove.
+impl QuorumWrite {
+    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every
+    /// copy was refused. Only such a write may be reported as failed (KV-6).
+    pub fn is_untouched(&self) -> bool {
+        !self.has_untracked_copy && !self.progress.iter().any(may_have_applied)
+    }
+
+    /// Returns `true` if outstanding replies can still show that no replica has applied the write.
+    pub fn may_prove_untouched(&self) -> bool {
+        !self.has_untracked_copy
+            && self
+                .progress
+                .iter()
+                .all(|replica| replica.is_pending() || !may_have_applied(replica))
+    }
+
+    /// Returns `true` if a quorum has replied, each replica either storing the entry or reporting a
+    /// version that the entry must exceed.
+    pub fn has_quorum_of_replies(&self) -> bool {
+        let responders = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
+        self.progress.tally_of(responders).verdict() == VoteResult::Won
+    }
+
+    /// Returns `true` if a floor has refused this version, and a higher version could still reach a
+    /// quorum.
+    pub fn can_win_above_floor(&self) -> bool {
+        // A new version would start without acknowledgements, so only the failed replicas count.
+        self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
+    }
+
+    /// Returns `true` if any replica replied with a higher ballot.
+    pub fn is_outvoted(&self) -> bool {
+        self.progress.iter().any(|replica| replica.state == Outvoted)
+    }
+
+    /// Describes the missing quorum. A replica whose request is still in flight is listed only if
+    /// `blames_in_flight` is set.
+    pub fn missing(&self, blames_in_flight: bool) -> MissingReplicas {
+        self.progress.missing(|replica| match replica.state {
+            Done => false,
+            Sent => blames_in_flight,
+            _ => true,
+        })
+    }
+
+    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it
+    /// permanently. Returns each replica once.
+    pub fn next_hint(&mut self, scope: HintScope) -> Option<NodeId> {
+        for replica in self.progress.iter() {
+            let needs_hint = match replica.state {
+                Done | Floored | Outvoted | Failed(Refused) => false,
+                Idle => true,
+                _ => scope == HintScope::AllUnreached,
+            };
+            if needs_hint && !self.hinted.contains(replica.node) {
+                self.hinted.push(replica.node);
+                return Some(replica.node);
+            }
+        }
+        None
+    }
+}
+
+/// Rare cases: a new plan or a new version.
+impl QuorumWrite {
     /// Continues under the newer `plan`, keeping acknowledgements where [`ProgressTracker::replan`]
     /// allows it and resending to the other replicas. Returns `true` if the acknowledgements were
     /// kept.
@@ -335,45 +390,6 @@ impl QuorumWrite {
             entry.version = self.version;
         }
         self.send_to_alive();
-    }
-
-    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every
-    /// copy was refused. Only such a write may be reported as failed (KV-6).
-    pub fn is_untouched(&self) -> bool {
-        !self.has_untracked_copy && !self.progress.iter().any(may_have_applied)
-    }
-
-    /// Returns `true` if outstanding replies can still show that no replica has applied the write.
-    pub fn may_prove_untouched(&self) -> bool {
-        !self.has_untracked_copy
-            && self
-                .progress
-                .iter()
-                .all(|replica| replica.is_pending() || !may_have_applied(replica))
-    }
-
-    /// Returns `true` if a quorum has replied, each replica either storing the entry or reporting a
-    /// version that the entry must exceed.
-    pub fn has_quorum_of_replies(&self) -> bool {
-        let responders = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
-        self.progress.tally_of(responders).verdict() == VoteResult::Won
-    }
-
-    /// Returns `true` if a floor has refused this version, and a higher version could still reach a
-    /// quorum.
-    pub fn can_win_above_floor(&self) -> bool {
-        // A new version would start without acknowledgements, so only the failed replicas count.
-        self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
-    }
-
-    /// Describes the missing quorum. A replica whose request is still in flight is listed only if
-    /// the operation `has_timed_out`.
-    pub fn missing(&self, has_timed_out: bool) -> MissingReplicas {
-        self.progress.missing(|replica| match replica.state {
-            Done => false,
-            Sent => has_timed_out,
-            _ => true,
-        })
     }
 }
 

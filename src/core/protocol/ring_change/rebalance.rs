@@ -57,6 +57,7 @@ use super::run::{ChangePhase, ChangeRun, fence_request};
 use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
+use crate::ring::RangeMove;
 use crate::ring::topology::{Stage, Topology, TopologyRecord};
 use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange, Version};
 
@@ -69,12 +70,21 @@ pub struct Rebalance {
     has_copied: bool,
     /// The silent node that caused an abort.
     aborted_by: Option<NodeId>,
-    /// For a clear, the version up to which it must delete. Taken when its topology is published.
-    clear_before: Option<Version>,
-    /// True once the clear's topology is published.
-    has_cleared: bool,
+    clear: Clear,
     /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
     digests: BTreeMap<NodeId, BTreeMap<TokenRange, RangeDigest>>,
+}
+
+/// The progress of `clear --data`.
+#[derive(Clone, Copy, Debug, Default)]
+enum Clear {
+    /// The change is not a clear, or the clear has aborted.
+    #[default]
+    None,
+    /// After the fence, a topology is to be published that deletes at least up to `before`.
+    Due { before: Version },
+    /// That topology is published.
+    Published,
 }
 
 impl Rebalance {
@@ -85,12 +95,12 @@ impl Rebalance {
 
     /// Creates a machine that clears at least the entries up to `before`.
     pub fn clearing(before: Version) -> Rebalance {
-        Rebalance { clear_before: Some(before), ..Rebalance::default() }
+        Rebalance { clear: Clear::Due { before }, ..Rebalance::default() }
     }
 
     /// Returns true for a clear that has not published its topology yet.
     pub fn has_to_clear(&self) -> bool {
-        self.clear_before.is_some()
+        matches!(self.clear, Clear::Due { .. })
     }
 
     /// Starts by fencing all nodes with `topology`, which is committed.
@@ -138,9 +148,9 @@ impl Rebalance {
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
             // No stage: the new ring or an abort is published, or this change has no stages.
-            (None, ChangePhase::Fence) => match self.clear_before.take() {
-                Some(before) => self.clear(run, before),
-                None => self.finish(run),
+            (None, ChangePhase::Fence) => match self.clear {
+                Clear::Due { before } => self.publish_clear(run, before),
+                Clear::None | Clear::Published => self.finish(run),
             },
             _ => return false,
         }
@@ -154,7 +164,9 @@ impl Rebalance {
         let is_donor = run.unfinished_streams().any(|stream| stream.donor == node);
         match (run.topology.stage(), &run.phase) {
             // The copy cannot do without a receiver or the leaving node.
-            (Some(Stage::Copying), ChangePhase::Stream) if is_receiver || is_leaving(run, node) => {
+            (Some(Stage::Copying), ChangePhase::Stream)
+                if is_receiver || is_required_leaver(run, node) =>
+            {
                 self.abort(run, node)
             }
             // Plan the copy again, with other donors.
@@ -167,6 +179,99 @@ impl Rebalance {
             // Retiring cannot abort. It skips the node if it can, and otherwise waits.
             _ if is_handing_over(run) && has_enough_new_owners(run) => run.leave_out(node),
             _ => {}
+        }
+    }
+}
+
+/// [`Stage::Copying`]: the gainers receive their ranges.
+impl Rebalance {
+    fn start_copying(&mut self, run: &mut ChangeRun) {
+        match self.plan_copies(run) {
+            Ok(plan) => run.stream(plan),
+            Err(node) => self.abort(run, node),
+        }
+        self.has_copied = true;
+    }
+
+    /// Plans the streams of [`Stage::Copying`]. An error names a silent node that is needed.
+    fn plan_copies(&self, run: &ChangeRun) -> Result<StreamPlan, NodeId> {
+        let mut plan = StreamPlan::default();
+        for moved in run.topology.moves() {
+            let gainers = moved.new.without(&moved.old);
+            let losers = losers(moved);
+
+            // The first gainer replaces the first loser, and so on, while there are losers left.
+            for (index, &gainer) in gainers.as_slice().iter().enumerate() {
+                if run.silent.contains(&gainer) {
+                    return Err(gainer);
+                }
+                let replaced = losers.as_slice().get(index);
+                let donors = choose_donors(run, &moved.old, replaced)?;
+                for &donor in &donors {
+                    let kind = self.copy_kind(run, donor, donors.len());
+                    plan.add(kind, &[donor], &[gainer], moved.range);
+                }
+            }
+
+            if is_forced(run) {
+                // A write may now be on a single survivor, which a new quorum could miss. So the
+                // survivors push to each other.
+                let survivors = moved.old.without(&losers);
+                plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
+            } else if gainers.is_empty() {
+                // Nobody replaces the owners that lose this range, so they push to those that keep
+                // it.
+                plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Chooses how a gainer copies from `donor`, which is one of its `donor_count` donors.
+    fn copy_kind(&self, run: &ChangeRun, donor: NodeId, donor_count: usize) -> StreamKind {
+        if is_forced(run) && run.recovering.contains(&donor) {
+            // A forced removal needs every survivor, but one that has lost data refuses to send
+            // pages of values. `Push` asks only for pages of versions, and then for single entries.
+            StreamKind::Push
+        } else if donor_count > 1 || self.has_copied {
+            // A key may arrive twice. `Merge` is like `Copy`, but counts it once in the statistics.
+            StreamKind::Merge
+        } else {
+            StreamKind::Copy
+        }
+    }
+}
+
+/// [`Stage::Retiring`]: the final *handover* from the losers to the new owners. Its phases are:
+///
+/// 1. `Digest`, after a large copy only: both sides send a checksum of each range.
+/// 2. `Stream`: unless those match, each loser lists its keys and pushes what a new owner lacks.
+/// 3. `Sync`: the new owners fsync.
+///
+/// The losers then discard their ranges. The last node of a ring has nobody to hand over to, and
+/// its digest decides whether it may leave.
+impl Rebalance {
+    fn start_retiring(&mut self, run: &mut ChangeRun) {
+        // The stage is repeated when a node restarts, and the restart may have invalidated that
+        // node's digests.
+        self.digests.clear();
+
+        let record = run.topology.record();
+        let copied_keys: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
+        if is_last_node_leaving(run) {
+            // Ask whether the node holds any value, for `on_digests` to decide. No write can
+            // succeed after the fence, so this digest is final.
+            let request =
+                Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
+            let requests: Vec<_> =
+                record.members.iter().map(|member| (member.id, request.clone())).collect();
+            run.enter(ChangePhase::Digest, requests);
+        } else if copied_keys > run.limits.page_keys as u64 {
+            // The keys fill more than one page, and listing them all can cost more than the copy
+            // did. So compare digests first, and list only the ranges that differ.
+            request_digests(run);
+        } else {
+            self.push_differences(run);
         }
     }
 
@@ -194,89 +299,6 @@ impl Rebalance {
         }
     }
 
-    fn start_copying(&mut self, run: &mut ChangeRun) {
-        match self.plan_copies(run) {
-            Ok(plan) => run.stream(plan),
-            Err(node) => self.abort(run, node),
-        }
-        self.has_copied = true;
-    }
-
-    /// Plans the streams of [`Stage::Copying`]. An error names a silent node that is needed.
-    fn plan_copies(&self, run: &ChangeRun) -> Result<StreamPlan, NodeId> {
-        let mut plan = StreamPlan::default();
-        for moved in run.topology.moves() {
-            let gainers = moved.new.without(&moved.old);
-            let losers = moved.old.without(&moved.new);
-
-            // The first gainer replaces the first loser, and so on, while there are losers left.
-            for (index, &gainer) in gainers.as_slice().iter().enumerate() {
-                if run.silent.contains(&gainer) {
-                    return Err(gainer);
-                }
-                let replaced = losers.as_slice().get(index);
-                let donors = choose_donors(run, &moved.old, replaced)?;
-
-                // Both kinds send every entry. With several donors or on a second attempt, a key
-                // may arrive twice, and `Merge` counts it only once in the statistics.
-                let kind = if donors.len() == 1 && !self.has_copied {
-                    StreamKind::Copy
-                } else {
-                    StreamKind::Merge
-                };
-                for donor in donors {
-                    // A donor that has lost data refuses the pages of values that those kinds ask
-                    // for. A forced removal needs every survivor, and `Push` asks only for pages of
-                    // versions, and then for single entries.
-                    let kind = if is_forced(run) && run.recovering.contains(&donor) {
-                        StreamKind::Push
-                    } else {
-                        kind
-                    };
-                    plan.add(kind, &[donor], &[gainer], moved.range);
-                }
-            }
-
-            if is_forced(run) {
-                // A write may now be on a single survivor, which a new quorum could miss. So the
-                // survivors push to each other.
-                let survivors = moved.old.without(&losers);
-                plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
-            } else if gainers.is_empty() {
-                // Nobody replaces the owners that lose this range, so they push to those that keep
-                // it.
-                plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
-            }
-        }
-        Ok(plan)
-    }
-
-    /// Starts the final *handover*: each loser lists its keys, and pushes the entries that a new
-    /// owner lacks. The losers discard their ranges once the new owners have fsynced.
-    fn start_retiring(&mut self, run: &mut ChangeRun) {
-        // The stage is repeated when a node restarts, and the restart may have invalidated that
-        // node's digests.
-        self.digests.clear();
-
-        let record = run.topology.record();
-        let copied_keys: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
-        if is_last_node_leaving(run) {
-            // Ask whether the node holds any value, for `on_digests` to decide. No write can
-            // succeed after the fence, so this digest is final.
-            let request =
-                Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
-            let requests: Vec<_> =
-                record.members.iter().map(|member| (member.id, request.clone())).collect();
-            run.enter(ChangePhase::Digest, requests);
-        } else if copied_keys > run.limits.page_keys as u64 {
-            // The keys fill more than one page, and listing them all can cost more than the copy
-            // did. So compare digests (checksums) first, and list only the ranges that differ.
-            request_digests(run);
-        } else {
-            self.push_differences(run);
-        }
-    }
-
     /// Streams each range from its losers to its new owners, unless their digests match.
     ///
     /// A loser accepts no writes after the fence, and a new owner fsyncs before it sends a digest.
@@ -284,7 +306,7 @@ impl Rebalance {
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
-            for &loser in moved.old.without(&moved.new).as_slice() {
+            for &loser in losers(moved).as_slice() {
                 for &owner in moved.new.as_slice() {
                     if !self.digests_match(loser, owner, moved.range) {
                         plan.add(StreamKind::Push, &[loser], &[owner], moved.range);
@@ -313,27 +335,14 @@ impl Rebalance {
         let sync = Request::Sync { epoch: run.topology.epoch(), floors: Vec::new() };
         run.sync(self.digests.keys().map(|&node| (node, sync.clone())).collect());
     }
+}
 
-    /// Publishes a clear, if every member reported its newest version at the fence.
-    ///
-    /// Like Cassandra's `TRUNCATE`, this needs every member: clock skew is unbounded, and a write
-    /// at level ONE may exist on any single node.
-    fn clear(&mut self, run: &mut ChangeRun, before: Version) {
-        if let Some(&silent) = run.silent.first() {
-            return run.end_aborted(silent);
-        }
-        self.has_cleared = true;
-        let record = run.topology.next_record();
-        run.publish(TopologyRecord {
-            cleared_before: record.cleared_before.max(before).max(run.newest),
-            ..record
-        });
-    }
-
+/// Topologies without a stage.
+impl Rebalance {
     /// Ends the change after the fence of its last topology. If the voters have to change, it
     /// publishes them instead, and is called again after that fence.
     fn finish(&self, run: &mut ChangeRun) {
-        if self.has_cleared {
+        if matches!(self.clear, Clear::Published) {
             // A node that missed this fence could still acknowledge a write below the cleared
             // version. Report such nodes, so that the caller treats the clear as indeterminate.
             run.moved.left_out = run.silent.clone();
@@ -348,6 +357,24 @@ impl Rebalance {
             Some(voters) => run.publish(TopologyRecord { voters, ..record }),
             None => run.complete(),
         }
+    }
+
+    /// Publishes a clear, if every member reported its newest version at the fence.
+    ///
+    /// Like Cassandra's `TRUNCATE`, this needs every member: clock skew is unbounded, and a write
+    /// at level ONE may exist on any single node.
+    fn publish_clear(&mut self, run: &mut ChangeRun, before: Version) {
+        if let Some(&silent) = run.silent.first() {
+            self.clear = Clear::None;
+            run.end_aborted(silent);
+            return;
+        }
+        self.clear = Clear::Published;
+        let record = run.topology.next_record();
+        run.publish(TopologyRecord {
+            cleared_before: record.cleared_before.max(before).max(run.newest),
+            ..record
+        });
     }
 
     /// Publishes the old ring again. A node that was to gain ranges drops them when it sees that
@@ -373,7 +400,7 @@ impl Rebalance {
 fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     if run.topology.stage().is_some() {
         run.silent_targets()
-            .find(|&node| is_leaving(run, node) || is_needed_for_majority(run, node))
+            .find(|&node| is_required_leaver(run, node) || is_needed_for_majority(run, node))
     } else if run.fenced.is_empty() {
         run.silent_targets().next()
     } else {
@@ -450,7 +477,7 @@ fn choose_donors(
 fn request_digests(run: &mut ChangeRun) {
     let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
     for moved in run.topology.moves() {
-        let losers = run.responsive(&moved.old.without(&moved.new));
+        let losers = run.responsive(&losers(moved));
         if losers.is_empty() {
             continue;
         }
@@ -530,7 +557,7 @@ fn discard_lost_ranges(run: &mut ChangeRun) {
         if !moved.new.is_empty() && run.responsive(&moved.new).is_empty() {
             continue;
         }
-        for &loser in moved.old.without(&moved.new).as_slice() {
+        for &loser in losers(moved).as_slice() {
             lost.entry(loser).or_default().push(moved.range);
         }
     }
@@ -565,6 +592,11 @@ fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> 
     record.next_voters(&is_alive, &has_lost_vote)
 }
 
+/// Returns the old owners that lose the range.
+fn losers(moved: &RangeMove) -> Replicas {
+    moved.old.without(&moved.new)
+}
+
 /// Returns true in the stages before any read depends on the new owners.
 fn can_abort(run: &ChangeRun) -> bool {
     matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
@@ -577,7 +609,7 @@ fn is_forced(run: &ChangeRun) -> bool {
 
 /// Returns true if `node` leaves without force, and the change can still abort. It may hold the
 /// only copy of a write.
-fn is_leaving(run: &ChangeRun, node: NodeId) -> bool {
+fn is_required_leaver(run: &ChangeRun, node: NodeId) -> bool {
     can_abort(run)
         && !is_forced(run)
         && run.topology.record().next_members().iter().all(|member| member.id != node)

@@ -5,7 +5,7 @@
 //!
 //! restore:   Fence --> [Publish --> Fence]     online only
 //!                  --> Stream --> Sync
-//!                  --> [Stream --> Sync]       prune, if too few replicas are healthy
+//!                  --> [Stream --> Sync]       prune, after a salvage only
 //!                  --> Finish (serve reads)
 //! ```
 //!
@@ -34,8 +34,9 @@
 //! *prunes*: the node sends its versions to the donors, and drops those that the donors'
 //! [floors](crate::protocol#terms) prove deleted.
 //!
-//! If too few replicas are healthy, the node also copies from replicas that have lost data
-//! themselves. They may send such deleted values, so pruning then runs last, against all replicas.
+//! If too few replicas are healthy, the node also *salvages*: it copies from replicas that have
+//! lost data themselves. They may send such deleted values, so pruning then runs last, against all
+//! replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,8 +55,8 @@ pub struct Rejoin {
     kind: RejoinKind,
     /// True once a new epoch has been published since the node's last restart.
     has_raised_epoch: bool,
-    /// True if pruning must still follow the current streams.
-    prunes_last: bool,
+    /// True from the start of a salvage until the pruning that must follow it.
+    is_salvaging: bool,
 }
 
 /// The work of a [`Rejoin`].
@@ -73,7 +74,7 @@ pub enum RejoinKind {
 
 impl Rejoin {
     pub fn new(node: NodeId, kind: RejoinKind) -> Rejoin {
-        Rejoin { node, kind, has_raised_epoch: false, prunes_last: false }
+        Rejoin { node, kind, has_raised_epoch: false, is_salvaging: false }
     }
 
     /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of
@@ -111,33 +112,6 @@ impl Rejoin {
         true
     }
 
-    fn advance_hand_off(&self, run: &mut ChangeRun) {
-        match run.phase {
-            ChangePhase::Fence => self.start_pushing(run),
-            ChangePhase::Stream => run.sync(BTreeMap::new()),
-            // The owners have fsynced, so the node can drop its copies.
-            ChangePhase::Sync => {
-                let ranges = run.topology.foreign_ranges(self.node).collect();
-                run.discard(BTreeMap::from([(self.node, ranges)]));
-            }
-            _ => run.complete(),
-        }
-    }
-
-    fn advance_restore(&mut self, run: &mut ChangeRun) {
-        match run.phase {
-            ChangePhase::Fence => self.start_restoring(run),
-            ChangePhase::Stream => run.sync(BTreeMap::new()),
-            ChangePhase::Sync if self.prunes_last => self.start_pruning(run),
-            // The node has fsynced the restored data, so it can serve reads again.
-            ChangePhase::Sync => {
-                let request = Request::Restored { epoch: run.topology.epoch() };
-                run.enter(ChangePhase::Finish, [(self.node, request)]);
-            }
-            _ => run.complete(),
-        }
-    }
-
     /// Handles a silent node: aborts, skips the node, or switches donors. `is_new` is false if the
     /// node was already known to be silent.
     pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
@@ -168,6 +142,32 @@ impl Rejoin {
         }
     }
 
+    /// Returns the ranges to stream, with their owners: the node's own for a restore, all others
+    /// for a hand-off.
+    fn ranges<'a>(
+        &self,
+        topology: &'a Topology,
+    ) -> impl Iterator<Item = (TokenRange, &'a Replicas)> {
+        let is_restore = self.kind != RejoinKind::HandOff;
+        topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node) == is_restore)
+    }
+}
+
+/// The hand-off.
+impl Rejoin {
+    fn advance_hand_off(&self, run: &mut ChangeRun) {
+        match run.phase {
+            ChangePhase::Fence => self.start_pushing(run),
+            ChangePhase::Stream => run.sync(BTreeMap::new()),
+            // The owners have fsynced, so the node can drop its copies.
+            ChangePhase::Sync => {
+                let ranges = run.topology.foreign_ranges(self.node).collect();
+                run.discard(BTreeMap::from([(self.node, ranges)]));
+            }
+            _ => run.complete(),
+        }
+    }
+
     /// Pushes the node's data outside its ranges to the owners.
     fn start_pushing(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
@@ -176,39 +176,60 @@ impl Rejoin {
         }
         run.stream(plan);
     }
+}
+
+/// The restore.
+impl Rejoin {
+    fn advance_restore(&mut self, run: &mut ChangeRun) {
+        match run.phase {
+            ChangePhase::Fence => self.start_restoring(run),
+            ChangePhase::Stream => run.sync(BTreeMap::new()),
+            ChangePhase::Sync if self.is_salvaging => self.start_pruning(run),
+            // The node has fsynced the restored data, so it can serve reads again.
+            ChangePhase::Sync => {
+                let request = Request::Restored { epoch: run.topology.epoch() };
+                run.enter(ChangePhase::Finish, [(self.node, request)]);
+            }
+            _ => run.complete(),
+        }
+    }
 
     /// Starts the streams of a restore. It may instead abort, or first raise the epoch.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let lacks_donors = self
             .ranges(&run.topology)
             .any(|(_, owners)| self.donors(run, owners).len() < donors_needed(owners));
-
-        // With too few donors, a silent replica may hold the only copy of an acknowledged write, so
-        // an online restore aborts.
-        //
-        // An offline restore aborts only if the node has lost synced records, which it reports as a
-        // lost vote. The missing write could then be below the node's floor, and would later count
-        // as deleted.
-        let is_online = self.kind == RejoinKind::OnlineRestore;
-        let needs_all_replicas = lacks_donors && (is_online || run.lost_vote.contains(&self.node));
         let first_silent = run.silent_targets().next();
-        if needs_all_replicas && let Some(silent) = first_silent {
+        if lacks_donors
+            && self.salvage_needs_all_replicas(run)
+            && let Some(silent) = first_silent
+        {
             run.end_aborted(silent);
             return;
         }
 
         // Fence off concurrent writes first (see the module docs). This function runs again after
         // that fence.
-        if is_online && !self.has_raised_epoch {
+        if self.kind == RejoinKind::OnlineRestore && !self.has_raised_epoch {
             self.has_raised_epoch = true;
             run.publish(run.topology.next_record());
             return;
         }
 
         run.moved.possible_loss = lacks_donors;
-        self.prunes_last = lacks_donors;
+        self.is_salvaging = lacks_donors;
         let plan = if lacks_donors { self.salvage_plan(run) } else { self.normal_plan(run) };
         run.stream(plan);
+    }
+
+    /// Returns true if a restore with too few donors must abort when a replica is silent. That
+    /// replica may hold the only copy of an acknowledged write.
+    ///
+    /// An offline restore accepts this risk, unless the node has lost synced records, which it
+    /// reports as a lost vote. The missing write could then be below the node's floor, and would
+    /// later count as deleted.
+    fn salvage_needs_all_replicas(&self, run: &ChangeRun) -> bool {
+        self.kind == RejoinKind::OnlineRestore || run.lost_vote.contains(&self.node)
     }
 
     /// Chooses the healthy `owners` to copy from, up to the number [needed](donors_needed).
@@ -230,8 +251,8 @@ impl Rejoin {
         plan
     }
 
-    /// Plans a restore in which some range has too few donors. The node also *salvages*: the other
-    /// replicas send the data that they have left, and their floors.
+    /// Plans a restore in which some range has too few donors. The replicas that are not donors
+    /// send the data that they have left, and their floors.
     ///
     /// Without the floors, the node could acknowledge a put that the next repair drops, or accept a
     /// deleted value from a late hint.
@@ -248,22 +269,12 @@ impl Rejoin {
 
     /// Prunes the node's ranges against all their replicas: see "Lost deletes" in the module docs.
     fn start_pruning(&mut self, run: &mut ChangeRun) {
-        self.prunes_last = false;
+        self.is_salvaging = false;
         let mut plan = StreamPlan::default();
         for (range, owners) in self.ranges(&run.topology) {
             plan.add(StreamKind::Prune, owners.as_slice(), &[self.node], range);
         }
         run.stream(plan);
-    }
-
-    /// Returns the ranges to stream, with their owners: the node's own for a restore, all others
-    /// for a hand-off.
-    fn ranges<'a>(
-        &self,
-        topology: &'a Topology,
-    ) -> impl Iterator<Item = (TokenRange, &'a Replicas)> {
-        let is_restore = self.kind != RejoinKind::HandOff;
-        topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node) == is_restore)
     }
 }
 

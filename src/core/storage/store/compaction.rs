@@ -108,11 +108,10 @@ pub struct Compaction {
 struct CompactionRecords {
     /// The number of shards scanned so far.
     shards_scanned: usize,
-    /// The records left to copy, each with its key (`None` for a control record). Sorted in reverse
-    /// WAL order once all shards are scanned.
-    pending: Vec<(Location, Option<Key>)>,
+    /// The records left to copy. Sorted in reverse WAL order once all shards are scanned.
+    pending: Vec<(Location, PendingRecord)>,
     /// The copied records, in WAL order.
-    copied: Vec<(Location, MovedRecord)>,
+    copied: Vec<(Location, CopiedRecord)>,
     /// The dropped entries, to remove from the table once the run is replaced.
     dropped_entries: Vec<(Location, Key)>,
     /// The newest time of a dropped entry.
@@ -121,9 +120,16 @@ struct CompactionRecords {
     dropped_controls: Vec<(Location, RecordBody)>,
 }
 
+#[derive(Debug)]
+enum PendingRecord {
+    Entry(Key),
+    /// It may still be dropped, once it has been read.
+    Control,
+}
+
 /// Identifies a copied record, so that its location can be updated.
 #[derive(Debug)]
-enum MovedRecord {
+enum CopiedRecord {
     Entry(Key),
     Control(Box<RecordBody>),
 }
@@ -182,7 +188,7 @@ impl Store {
             let result = self.copy_records(&mut compaction);
             let is_done = result.inspect_err(|error| self.wal.stop_if_damaged(error))?;
             if is_done {
-                return self.finish_compaction(compaction);
+                return self.replace_run(compaction);
             }
         }
         compacting.running = Some(compaction);
@@ -209,24 +215,28 @@ impl Store {
                         records: CompactionRecords::default(),
                     }));
                 }
-                CompactionChoice::Close => {
-                    // A new segment starts only with the next record, so append a no-op.
-                    self.wal.close_segment();
-                    self.log_noop()?;
-                    // The segment counts as closed only when its successor is written.
-                    self.wal.write()?;
-                }
+                CompactionChoice::Close => self.close_segment_now()?,
                 CompactionChoice::Wait => break,
             }
         }
         Ok(None)
     }
 
+    /// Closes the open segment without waiting for the next write.
+    fn close_segment_now(&self) -> Result<(), StorageError> {
+        // A segment counts as closed only once its successor is written, so give that a no-op.
+        self.wal.close_segment();
+        self.log_noop()?;
+        self.wal.write()?;
+        Ok(())
+    }
+
     /// Returns `true` if droppable entries take up too much of the table, and so of the memory.
     fn is_cluttered(&self, segment_capacity: u64) -> bool {
         let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
         let allowance = segment_capacity / CLUTTER_ALLOWANCE_BYTES;
-        droppable > (entries - droppable) / CLUTTER_PARTS + allowance
+        let needed = entries - droppable;
+        droppable > needed / CLUTTER_PARTS + allowance
     }
 
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the
@@ -301,7 +311,7 @@ impl Store {
                     records.newest_dropped = records.newest_dropped.max(slot.version.time);
                     records.dropped_entries.push((slot.at, key.clone()));
                 } else {
-                    records.pending.push((slot.at, Some(key.clone())));
+                    records.pending.push((slot.at, PendingRecord::Entry(key.clone())));
                 }
             }
             keys += shard.len();
@@ -309,7 +319,9 @@ impl Store {
         }
 
         if records.shards_scanned == self.table.shards() {
-            records.pending.extend(self.control().live_in(run).map(|at| (at, None)));
+            records
+                .pending
+                .extend(self.control().live_in(run).map(|at| (at, PendingRecord::Control)));
             // Reversed, so that `pop` returns the records in WAL order.
             records.pending.sort_unstable_by_key(|(at, _)| Reverse(*at));
         }
@@ -320,14 +332,14 @@ impl Store {
         let mut count = 0;
         let mut bytes = 0;
         while count < self.compaction_records && bytes < STEP_BYTES {
-            let Some((at, key)) = compaction.records.pending.pop() else { return Ok(true) };
+            let Some((at, pending)) = compaction.records.pending.pop() else { return Ok(true) };
             count += 1;
             bytes += at.length;
 
-            let record = match key {
-                Some(key) => MovedRecord::Entry(key),
-                None => match self.read_or_drop_control(compaction, at)? {
-                    Some(body) => MovedRecord::Control(Box::new(body)),
+            let record = match pending {
+                PendingRecord::Entry(key) => CopiedRecord::Entry(key),
+                PendingRecord::Control => match self.read_or_drop_control(compaction, at)? {
+                    Some(body) => CopiedRecord::Control(Box::new(body)),
                     None => continue,
                 },
             };
@@ -369,7 +381,7 @@ impl Store {
     }
 
     /// Replaces the run with its copy, and updates the table and the control records.
-    fn finish_compaction(&self, compaction: Compaction) -> Result<(), StorageError> {
+    fn replace_run(&self, compaction: Compaction) -> Result<(), StorageError> {
         let Compaction { mut writer, run, records, .. } = compaction;
 
         // Flush first, so that a full disk fails only the compaction. A failed append below would
@@ -398,10 +410,10 @@ impl Store {
             // The WAL reports the records in the order in which they were copied, so this finds the
             // next one.
             match copied.find(|(at, _)| *at == from) {
-                Some((_, MovedRecord::Entry(key))) => {
+                Some((_, CopiedRecord::Entry(key))) => {
                     self.table.lock(key.token()).relocate(&key, from, to)
                 }
-                Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
+                Some((_, CopiedRecord::Control(body))) => self.control().relocate(from, to, &body),
                 None => unreachable!("the log moved a record at {from} that was not kept"),
             }
         })?;

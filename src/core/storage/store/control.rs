@@ -8,7 +8,7 @@
 //!   of ranges, and [floors and promises](super#floors-and-promises).
 //!
 //! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations and
-//! sizes, from which [compaction](super::compaction) learns what to keep and what it can reclaim.
+//! sizes, from which [compaction] learns what to keep and what it can reclaim.
 //! Maps "by segment" are keyed by [`Location::segment`].
 
 use std::collections::{BTreeMap, BTreeSet};

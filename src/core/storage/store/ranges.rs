@@ -11,6 +11,42 @@
 use super::*;
 use crate::types::Token;
 
+/// A page whose keys are chosen, but whose entries are still to be read.
+pub(super) struct UnreadPage {
+    pub slots: Vec<(Key, Slot)>,
+    /// `true` if more keys follow the page.
+    pub has_more: bool,
+}
+
+impl UnreadPage {
+    /// Reads as many entries as fit in `bytes`, but at least one. Also returns whether more follow.
+    pub fn read(
+        self,
+        bytes: usize,
+        mut read_entry: impl FnMut(&Key, Slot) -> Result<Option<Entry>, StorageError>,
+    ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+        let mut entries = Vec::with_capacity(self.slots.len());
+        let mut total = 0;
+        for (key, slot) in self.slots {
+            total += slot.at.length as usize;
+            if total > bytes && !entries.is_empty() {
+                return Ok((entries, true));
+            }
+            // The key may have been discarded since it was chosen.
+            if let Some(entry) = read_entry(&key, slot)? {
+                entries.push((key, entry));
+            }
+        }
+        Ok((entries, self.has_more))
+    }
+
+    /// Returns how many records of this page's average size fit in `bytes`.
+    pub fn estimate_records_in(&self, bytes: usize) -> usize {
+        let page_bytes: usize = self.slots.iter().map(|(_, slot)| slot.at.length as usize).sum();
+        bytes.saturating_mul(self.slots.len()) / page_bytes.max(1)
+    }
+}
+
 /// Reading ranges.
 impl Store {
     /// Returns the versions of at most `limit` keys after the key `after`, and whether more follow.
@@ -87,9 +123,8 @@ impl Store {
         limit: usize,
         bytes: usize,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let (page, more) = self.table.page(ranges, after, limit);
-        let (entries, is_cut) = self.read_page(page, bytes, |_, _| None)?;
-        Ok((entries, more || is_cut))
+        let (slots, has_more) = self.table.page(ranges, after, limit);
+        UnreadPage { slots, has_more }.read(bytes, |key, _| self.newest(key))
     }
 
     /// Like [`Store::entries`], for `keys` in order, skipping missing ones. The flag is `true` if
@@ -102,41 +137,12 @@ impl Store {
         keys: &[Key],
         bytes: usize,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let mut page = Vec::new();
+        let mut slots = Vec::new();
         for key in keys {
             let Some(slot) = self.table.lock(key.token()).current(key) else { continue };
-            page.push((key.clone(), slot));
+            slots.push((key.clone(), slot));
         }
-        self.read_page(page, bytes, |_, _| None)
-    }
-
-    /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether
-    /// any remain.
-    ///
-    /// `buffered_entry` returns an entry that was read ahead, or `None` to read it now.
-    pub(super) fn read_page(
-        &self,
-        page: Vec<(Key, Slot)>,
-        bytes: usize,
-        mut buffered_entry: impl FnMut(&Key, Slot) -> Option<Entry>,
-    ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let mut entries = Vec::with_capacity(page.len());
-        let mut total = 0;
-        for (key, slot) in page {
-            total += slot.at.length as usize;
-            if total > bytes && !entries.is_empty() {
-                return Ok((entries, true));
-            }
-            // A key that was discarded since the page was taken may be left out.
-            let entry = match buffered_entry(&key, slot) {
-                Some(entry) => Some(entry),
-                None => self.newest(&key)?,
-            };
-            if let Some(entry) = entry {
-                entries.push((key, entry));
-            }
-        }
-        Ok((entries, false))
+        UnreadPage { slots, has_more: false }.read(bytes, |key, _| self.newest(key))
     }
 
     /// Calls `visit` with every entry in WAL order, blocking compaction. Like [`Store::peek`], it
@@ -219,8 +225,68 @@ impl Store {
     }
 }
 
-/// Epochs and discards.
+/// Discards and epochs.
+///
+/// A discard removes the entries up to the version `upto`. With [`Version::MAX`] it also resets
+/// the floors and promises of its ranges. Any other `upto` becomes their permanent floor.
 impl Store {
+    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its key's
+    /// Paxos ballot, because an update that has prepared the ballot may rely on it.
+    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
+        self.discard_upto(epoch, ranges, Version::MAX)
+    }
+
+    /// Discards the entries of `ranges` up to the version `upto`, one shard at a time.
+    fn discard_upto(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        upto: Version,
+    ) -> StoreResult<WalPosition> {
+        let mut control = self.control_in(epoch)?;
+        // Split the ranges at the shard boundaries, into pairs of a shard's index and its part.
+        let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
+        for shard_parts in parts.chunk_by(|(index, _), (next_index, _)| index == next_index) {
+            let (index, _) = shard_parts[0];
+            let mut shard = self.table.lock_shard(index);
+            let mut affected: Vec<_> = shard_parts.iter().map(|(_, part)| *part).collect();
+            affected.retain(|range| shard.would_discard(*range, upto));
+            if affected.is_empty() {
+                continue;
+            }
+
+            // Log one record per shard, under its lock. If one record covered all shards, a later
+            // shard could accept a put after that record and then discard it, but a replay would
+            // keep the put.
+            let record = RecordBody::Discard { ranges: affected.clone(), upto };
+            self.append(&mut control, epoch, record)?;
+            for range in affected {
+                self.note_discarded(&mut control, shard.discard(range, upto));
+            }
+        }
+        Ok(control.position)
+    }
+
+    /// Applies a delete that this store has missed. Another replica has this `floor` and lacks
+    /// `key`, which proves that any value up to the floor was deleted. Drops such a value here too.
+    ///
+    /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
+    pub(crate) fn drop_deleted(
+        &self,
+        epoch: Epoch,
+        key: &Key,
+        floor: Version,
+    ) -> StoreResult<Option<WalPosition>> {
+        let Some(slot) = self.table.lock(key.token()).current(key) else { return Ok(None) };
+        let has_data = !slot.tombstone || slot.has_intent;
+        if !has_data || slot.version > floor {
+            return Ok(None);
+        }
+
+        let position = self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)?;
+        Ok(Some(position))
+    }
+
     /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing
     /// unless `epoch` is newer.
     ///
@@ -274,70 +340,14 @@ impl Store {
 
         self.append(control, epoch, RecordBody::Discard { ranges: ranges.to_vec(), upto })?;
         for (index, part) in parts() {
-            self.forget(control, shards[index].discard(part, upto));
+            self.note_discarded(control, shards[index].discard(part, upto));
         }
         Ok(())
     }
 
-    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its key's
-    /// Paxos ballot, because an update that has prepared the ballot may rely on it.
-    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
-        self.discard_upto(epoch, ranges, Version::MAX)
-    }
-
-    /// Applies a delete that this store has missed. Another replica has this `floor` and lacks
-    /// `key`, which proves that any value up to the floor was deleted. Drops such a value here too.
-    ///
-    /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
-    pub(crate) fn drop_deleted(
-        &self,
-        epoch: Epoch,
-        key: &Key,
-        floor: Version,
-    ) -> StoreResult<Option<WalPosition>> {
-        let Some(slot) = self.table.lock(key.token()).current(key) else { return Ok(None) };
-        let has_data = !slot.tombstone || slot.has_intent;
-        if !has_data || slot.version > floor {
-            return Ok(None);
-        }
-
-        let position = self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)?;
-        Ok(Some(position))
-    }
-
-    /// Discards the entries of `ranges` up to the version `upto`, one shard at a time.
-    fn discard_upto(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        upto: Version,
-    ) -> StoreResult<WalPosition> {
-        let mut control = self.control_in(epoch)?;
-        let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
-        for shard_parts in parts.chunk_by(|(index, _), (next_index, _)| index == next_index) {
-            let (index, _) = shard_parts[0];
-            let mut shard = self.table.lock_shard(index);
-            let mut ranges: Vec<_> = shard_parts.iter().map(|(_, part)| *part).collect();
-            ranges.retain(|range| shard.would_discard(*range, upto));
-            if ranges.is_empty() {
-                continue;
-            }
-
-            // Log one record per shard, under its lock. If one record covered all shards, a later
-            // shard could accept a put after that record and then discard it, but a replay would
-            // keep the put.
-            let record = RecordBody::Discard { ranges: ranges.clone(), upto };
-            self.append(&mut control, epoch, record)?;
-            for range in ranges {
-                self.forget(&mut control, shard.discard(range, upto));
-            }
-        }
-        Ok(control.position)
-    }
-
     /// Removes discarded entries from the cache. Also records their timestamps, which compaction
     /// must preserve so that the clock does not reuse a version after a restart.
-    fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
+    fn note_discarded(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
         for (key, slot) in discarded {
             control.add_discarded(slot.at.segment, slot.version.time);
             self.cache().remove(&key);

@@ -5,25 +5,33 @@
 //! a cold disk. The entries of a few hundred pages are dense enough to read in one pass over the
 //! WAL.
 //!
+//! A store has one buffer, which bounds the memory. It belongs to one stream at a time:
+//!
+//! 1. A stream with more pages to come finds the buffer free. It becomes the owner, and fills it.
+//! 2. The owner's pages take their records from the buffer. Other streams read entry by entry.
+//! 3. The buffer is free again once its records are used up, the owner reads its last page, or the
+//!    epoch changes.
+//!
 //! The store's in-memory table, which has a [`Slot`] with each key's location in the WAL, still
 //! determines a page's contents. A buffered record is used only if the table still points to it, so
 //! writes, discards and compaction need not invalidate the buffer.
-//!
-//! Caveat: a store reads ahead for one stream at a time, which bounds the memory. The others read
-//! entry by entry.
 
 use std::collections::VecDeque;
 
-use super::*;
-use crate::storage::record;
-use crate::types::Token;
+use super::Store;
+use super::ranges::UnreadPage;
+use crate::storage::record::{self, RecordBody};
+use crate::storage::table::Slot;
+use crate::storage::wal::{Location, Wal, WalPosition};
+use crate::storage::{StorageError, lock};
+use crate::types::{Entry, Key, Limits, Token, TokenRange};
 
 /// The records that were read ahead for one stream.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The ranges of that stream.
+    /// The owner's ranges.
     ranges: Vec<TokenRange>,
-    /// The key after which its next page begins. It tells apart two streams with the same ranges.
+    /// The key after which the owner's next page begins.
     cursor: Option<Key>,
     /// The records that no page has taken yet, in key order.
     records: VecDeque<BufferedRecord>,
@@ -43,6 +51,15 @@ struct BufferedRecord {
 }
 
 impl ReadAhead {
+    fn is_free(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Streams have no ids, so the owner is recognized by the page that it asks for.
+    fn belongs_to(&self, ranges: &[TokenRange], after: Option<&Key>) -> bool {
+        self.ranges == ranges && self.cursor.as_ref() == after
+    }
+
     /// Reads the first records of `candidates` that fit into `bytes`.
     fn fill(&mut self, wal: &Wal, candidates: Vec<(Token, Location)>, bytes: usize) {
         // Lay the records out in key order.
@@ -107,37 +124,37 @@ impl Store {
         after: Option<&Key>,
         limits: &Limits,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let (page, more) = self.table.page(ranges, after, limits.page_keys);
+        let (slots, has_more) = self.table.page(ranges, after, limits.page_keys);
+        let page = UnreadPage { slots, has_more };
+
+        // Become the owner, if the buffer is free.
         let mut read_ahead = lock(&self.read_ahead);
-        if more && read_ahead.records.is_empty() {
-            // Estimate how many records fit from the sizes in this page.
-            let page_bytes: usize = page.iter().map(|(_, slot)| slot.at.length as usize).sum();
-            let count = limits.read_ahead_bytes.saturating_mul(page.len()) / page_bytes.max(1);
-            let (candidates, _) =
-                self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
+        if page.has_more && read_ahead.is_free() {
+            let count = page.estimate_records_in(limits.read_ahead_bytes);
+            let locate = |key: &Key, slot: Slot| Some((key.token(), slot.at));
+            let (candidates, _has_more) = self.table.page_of(ranges, after, count, locate);
             read_ahead.ranges = ranges.to_vec();
             read_ahead.cursor = after.cloned();
             read_ahead.fill(&self.wal, candidates, limits.read_ahead_bytes);
         }
 
-        // If the buffer belongs to another stream, read this page without it. Release the lock
-        // first, so that the other stream does not wait for these reads.
-        let is_of_other_stream = read_ahead.ranges != ranges || read_ahead.cursor.as_ref() != after;
-        if is_of_other_stream {
+        // Any other stream reads from the WAL. It unlocks first, so that the owner need not wait.
+        if !read_ahead.belongs_to(ranges, after) {
             drop(read_ahead);
-            let (entries, is_cut) = self.read_page(page, limits.page_bytes, |_, _| None)?;
-            return Ok((entries, more || is_cut));
+            return page.read(limits.page_bytes, |key, _| self.newest(key));
         }
 
-        let (entries, is_cut) =
-            self.read_page(page, limits.page_bytes, |key, slot| read_ahead.take(key, slot))?;
-        let more = more || is_cut;
-        if more {
+        let (entries, has_more) =
+            page.read(limits.page_bytes, |key, slot| match read_ahead.take(key, slot) {
+                Some(entry) => Ok(Some(entry)),
+                None => self.newest(key),
+            })?;
+        if has_more {
             read_ahead.cursor = entries.last().map(|(key, _)| key.clone());
         } else {
             *read_ahead = ReadAhead::default();
         }
-        Ok((entries, more))
+        Ok((entries, has_more))
     }
 
     /// Frees the read-ahead buffer, whose stream may never resume. The caller must hold no other

@@ -6,7 +6,7 @@
 //!
 //! [`NaiveReplay`] computes the expected state from the records, and [`StoreCheck`] compares one
 //! part of the store after the other with it. The [store](super) explains slots, floors, promises
-//! and droppable entries, and [`control`](super::control) the records that are not writes.
+//! and droppable entries, and [`control`] the records that are not writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -53,9 +53,11 @@ impl Store {
         let check = StoreCheck { store: self, shards: &shards, replay, has_staged };
         check.entries(report);
         check.floors(report);
-        check.counts(report);
-        check.totals(&control, report);
-        check.control(&control, report);
+        check.shard_counts(report);
+        check.internal_totals(&control, report);
+        check.latest_records(&control, report);
+        check.control_bytes(&control, report);
+        check.hidden_bytes(&control, report);
         check.ties(report)?;
         check.cache(report)?;
         Ok(differences)
@@ -126,11 +128,10 @@ impl NaiveReplay {
     /// Removes the entries in `ranges` up to the version `upto`. With [`Version::MAX`], the floors
     /// and promises of those ranges are reset. Any other `upto` becomes their permanent floor.
     fn discard(&mut self, table: &Table, ranges: &[TokenRange], upto: Version) {
+        let is_full = upto == Version::MAX;
         // A full discard of a single token spares the Paxos ballots that share that token.
         let is_kept_ballot = |key: &Key| {
-            upto == Version::MAX
-                && key.is_ballot()
-                && ranges.contains(&TokenRange::single(key.token()))
+            is_full && key.is_ballot() && ranges.contains(&TokenRange::single(key.token()))
         };
         for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
             let is_discarded = |key: &Key, slot: &Slot| {
@@ -142,7 +143,7 @@ impl NaiveReplay {
         }
 
         for &range in ranges {
-            if upto == Version::MAX {
+            if is_full {
                 self.floors.push((range, Change::Reset));
                 self.promises.push((range, Change::Reset));
             } else {
@@ -154,12 +155,12 @@ impl NaiveReplay {
     /// Applies a write. The higher version wins, or the later record if the versions are equal.
     fn write(&mut self, shard: usize, key: &Key, new: Slot) {
         let old = self.entries[shard].get_or_insert_with(key, || new);
-        if old.version > new.version {
-            add_bytes(&mut self.hidden_bytes, new.at);
-            return;
-        }
         let is_first_write = old.at == new.at;
         if is_first_write {
+            return;
+        }
+        if old.version > new.version {
+            add_bytes(&mut self.hidden_bytes, new.at);
             return;
         }
 
@@ -278,7 +279,7 @@ impl StoreCheck<'_> {
     }
 
     /// Recounts the keys, the digest and the bytes of each shard from the WAL.
-    fn counts(&self, report: &mut dyn FnMut(Violation)) {
+    fn shard_counts(&self, report: &mut dyn FnMut(Violation)) {
         for (index, entries) in self.replay.entries.iter().enumerate() {
             let mut keys = 0;
             let mut expiring = 0;
@@ -293,7 +294,9 @@ impl StoreCheck<'_> {
                 }
 
                 // A droppable entry counts as neither a key nor a part of the digest.
-                if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
+                let is_droppable =
+                    slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent;
+                if is_droppable {
                     bytes.droppable += u64::from(slot.at.length);
                     continue;
                 }
@@ -335,7 +338,7 @@ impl StoreCheck<'_> {
     }
 
     /// Recounts the internal totals that no response exposes.
-    fn totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
+    fn internal_totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         let mut compare = |what: &str, in_memory: u64, counted: usize| {
             if in_memory != counted as u64 {
                 report(Violation::new(
@@ -371,13 +374,16 @@ impl StoreCheck<'_> {
         compare("floors and promises", control.floors, floors.count());
     }
 
-    /// Compares the latest control records, and the bytes by which compaction chooses its runs.
-    fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
+    /// Compares the epoch, and the control records of which only the latest counts.
+    fn latest_records(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         if self.store.epoch() != self.replay.epoch || control.latest != self.replay.latest {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             report(Violation::new(Invariant::Wal3, what, "a difference", "those of the log"));
         }
+    }
 
+    /// Compares the bytes of the control records in each segment.
+    fn control_bytes(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         let mut recounted = ControlRecords::default();
         for (at, body) in &self.replay.range_records {
             recounted.add(*at, body);
@@ -394,9 +400,11 @@ impl StoreCheck<'_> {
                 "that in the log",
             ));
         }
+    }
 
-        // Compare the bytes of replaced and discarded entries. If a segment wrongly had none,
-        // compaction could purge a later tombstone while the deleted value is still in the WAL.
+    /// Compares the bytes of replaced and discarded entries. If a segment wrongly had none,
+    /// compaction could purge a later tombstone while the deleted value is still in the WAL.
+    fn hidden_bytes(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         for info in self.store.wal.segments() {
             // The count is exact only for a segment whose records are all written.

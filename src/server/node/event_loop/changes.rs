@@ -54,7 +54,7 @@ pub struct PendingChanges {
     /// handled.
     running: BTreeMap<ChangeId, RunningRpc>,
     /// The RPCs that wait for an election, or for the leader to finish a [task](LeaderTask) of its
-    /// own.
+    /// own. A forced removal may also wait for another RPC's change.
     pub queued: Vec<QueuedRpc>,
     /// The last restore that this node has begun as the leader, and the node that it is for.
     restore: Option<(ChangeId, NodeId)>,
@@ -452,6 +452,6 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "never start a removed node again, because until it reaches a member, it may acknowledge \
      writes that are then lost",
 ];
-/// How long an RPC may wait for an election or for the leader's own task.
+/// How long an RPC may wait in the queue.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_QUEUED: usize = 16;

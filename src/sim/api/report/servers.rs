@@ -70,11 +70,12 @@ pub struct ServerChangeReport {
     pub keys: u64,
     /// The keys whose replica set changed, including those that only lost a replica.
     pub changed: u64,
-    /// The copies that had to be transferred.
+    /// The new replicas of all keys together: the fewest copies that the change requires.
     pub minimum: u64,
-    /// The keys that got a new replica.
+    /// The keys that got at least one new replica. Unlike `minimum`, this counts each key once.
     pub moved: u64,
-    /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
+    /// For comparison, what `moved` would be if kvsim's hash ring placed the keys, with the same
+    /// nodes and `replicas`.
     pub on_ring: u64,
     /// The number of replicas of a key.
     pub replicas: usize,

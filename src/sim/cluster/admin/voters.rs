@@ -45,23 +45,23 @@ pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> R
 
     // A running change that can no longer abort would wait for these nodes for ever.
     let is_past_abort = !world.topology.record().can_abort();
-    let needs_appointment = needs_voters(world, nodes);
-    if !is_past_abort && !needs_appointment {
+    let must_appoint = needs_appointment(world, nodes);
+    if !is_past_abort && !must_appoint {
         return Ok(false);
     }
 
     // Check that the removal is valid before any remedy is applied.
     let force = true;
     removal_of(world, nodes, force)?;
-    if needs_appointment {
-        check_survivors(world, nodes)?;
+    if must_appoint {
+        choose_appointer(world, nodes)?;
     }
     Ok(true)
 }
 
 /// Returns true if only an appointment can give the cluster a leader that is able to remove the
 /// `dead_nodes`.
-fn needs_voters(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
+fn needs_appointment(world: &World, dead_nodes: &BTreeSet<NodeId>) -> bool {
     // No leader can be elected without a majority of the voters.
     if !world.missing_voters().is_empty() {
         return true;
@@ -94,30 +94,49 @@ pub(super) fn poll_unstuck(
         .copied()
         .filter(|id| cluster.world.topology.name(*id).is_some())
         .collect();
-    let is_retry_due = timer.is_retry_due(cluster.world.now);
 
-    // The voters have a majority, so only the running change is left to wait for.
-    if dead_nodes.is_empty() || !needs_voters(&cluster.world, &dead_nodes) {
-        if is_retry_due && dead_nodes.iter().all(|id| cluster.world.hosts.is_down(*id)) {
-            ask_to_give_up(cluster, &dead_nodes);
-        }
-        let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
-        return match poll_change(cluster, timer, is_over) {
-            // The change looks blocked until the leader hears that the nodes are dead, so wait on.
-            Poll::Ready(Err(_)) if may_wait(cluster, timer.since) => Poll::Pending,
-            result => result,
-        };
+    if !dead_nodes.is_empty() && needs_appointment(&cluster.world, &dead_nodes) {
+        poll_appointment(cluster, &dead_nodes, timer)
+    } else {
+        poll_running_change(cluster, &dead_nodes, timer)
+    }
+}
+
+/// Waits for the running change to end, and keeps asking its leader to give up on the `dead_nodes`.
+fn poll_running_change(
+    cluster: &mut Cluster,
+    dead_nodes: &BTreeSet<NodeId>,
+    timer: &mut WaitTimer,
+) -> Poll<Result<(), Error>> {
+    let is_retry_due = timer.is_retry_due(cluster.world.now);
+    if is_retry_due && dead_nodes.iter().all(|id| cluster.world.hosts.is_down(*id)) {
+        ask_to_give_up(cluster, dead_nodes);
     }
 
-    // No leader can be elected until a survivor appoints new voters.
-    if is_retry_due {
+    let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
+    match poll_change(cluster, timer, is_over) {
+        // The change looks blocked until the leader hears that the nodes are dead, so wait on.
+        Poll::Ready(Err(_)) if may_wait(cluster, timer.since) => Poll::Pending,
+        result => result,
+    }
+}
+
+/// Keeps asking a survivor to appoint voters. Never returns success: once there are enough voters,
+/// [`poll_unstuck`] goes on to [`poll_running_change`].
+fn poll_appointment(
+    cluster: &mut Cluster,
+    dead_nodes: &BTreeSet<NodeId>,
+    timer: &mut WaitTimer,
+) -> Poll<Result<(), Error>> {
+    if timer.is_retry_due(cluster.world.now) {
         // If the node to remove is up again, its removal is an ordinary one, which needs a leader.
         let force = true;
-        if !matches!(removal_of(&cluster.world, &dead_nodes, force)?, Change::ForceRemove(_)) {
+        if !matches!(removal_of(&cluster.world, dead_nodes, force)?, Change::ForceRemove(_)) {
             return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
         }
-        let survivor = check_survivors(&cluster.world, &dead_nodes)?;
-        if ask_to_appoint(cluster, survivor, &dead_nodes) {
+        let survivor = choose_appointer(&cluster.world, dead_nodes)?;
+        let has_appointed = ask_to_appoint(cluster, survivor, dead_nodes);
+        if has_appointed {
             // Give the new voters a full timeout to elect a leader.
             *timer = WaitTimer::new(cluster.world.now);
         }
@@ -160,7 +179,7 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet
         return false;
     }
 
-    give_up(&mut cluster.world, dead_nodes);
+    mark_given_up(&mut cluster.world, dead_nodes);
     // The simulator ignores a leader whose term is below `ready_term`, taking it for deposed. But
     // the survivors may never have seen that term: a sole node that lost its WAL takes a very high
     // one from its clock. So lower `ready_term`, or the next leader could be ignored.
@@ -185,13 +204,13 @@ fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
         AdminCommand::RemoveNodes { names: cluster.world.hosts.names_of(dead_nodes), force: true };
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
-        give_up(&mut cluster.world, &nodes);
+        mark_given_up(&mut cluster.world, &nodes);
     }
     cluster.handle_outputs(leader);
 }
 
-/// Marks these nodes as abandoned, so that the operator never restarts them (rule 1).
-fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
+/// Makes sure that the operator never restarts these nodes (rule 1).
+fn mark_given_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     for id in nodes {
         if let Some(host) = world.hosts.get_mut(*id) {
             host.is_given_up = true;
@@ -199,29 +218,34 @@ fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
     }
 }
 
-/// Checks the operator's rules for the members other than `dead_nodes`. Returns the one that will
-/// appoint voters.
-fn check_survivors(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
-    // The nodes' own rules must allow an appointment.
-    choose_voters(world, &world.topology, dead_nodes)?;
-
-    // All survivors must run and reach each other (rule 2).
-    let members = world.topology.record().survivors(dead_nodes);
-    let survivors = || members.iter().map(|member| member.id);
-    for id in survivors() {
+/// Checks that all `survivors` run and reach each other (rule 2).
+fn check_survivors(world: &World, survivors: &[NodeId]) -> Result<(), Error> {
+    for &id in survivors {
         let name = world.hosts.name(id);
         if world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: name });
         }
-        let is_cut_off = survivors().any(|other| world.network.is_cut(other, id));
+        let is_cut_off = survivors.iter().any(|other| world.network.is_cut(*other, id));
         if world.hosts.wal_error(id).is_some() || is_cut_off {
             return Err(Error::ChangeAborted { label: name });
         }
     }
+    Ok(())
+}
+
+/// Returns the survivor that will appoint voters. Fails if that would break the operator's rules.
+fn choose_appointer(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
+    // The nodes' own rules must allow an appointment.
+    choose_voters(world, &world.topology, dead_nodes)?;
+
+    let members = world.topology.record().survivors(dead_nodes);
+    let survivors: Vec<NodeId> = members.iter().map(|member| member.id).collect();
+    check_survivors(world, &survivors)?;
 
     // A survivor must know the last change (rule 3). Choose the voters by the newest topology among
     // the survivors that do. The first of these voters will make the appointment.
-    let newest_topology = survivors()
+    let newest_topology = survivors
+        .into_iter()
         .filter(|id| knows_last_change(world, *id))
         .filter_map(|id| world.hosts.agent(id))
         .map(|agent| agent.election().committed())
@@ -289,17 +313,17 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
 
 /// Returns true if the cluster can safely continue from the topology of node `id` (rule 3).
 ///
-/// That topology must have the same members and the same last clear as the true one, the newest
-/// that was committed. Its epoch and its voters may be older. The node may also have missed stages
-/// of a change, or its abort, if the ring that the node would end up with has all the data.
+/// That topology must have the same members and the same last clear as the newest committed one.
+/// Its epoch and its voters may be older. The node may also have missed stages of a change, or its
+/// abort, if the ring that the node would end up with has all the data.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
     let Some(agent) = world.hosts.agent(id) else { return false };
     let node_record = agent.election().committed().record();
-    let true_record = world.topology.record();
+    let newest = world.topology.record();
 
     let node_ids = node_record.members.iter().map(|member| member.id);
-    let true_ids = true_record.members.iter().map(|member| member.id);
-    if !node_ids.eq(true_ids) || node_record.cleared_before != true_record.cleared_before {
+    let newest_ids = newest.members.iter().map(|member| member.id);
+    if !node_ids.eq(newest_ids) || node_record.cleared_before != newest.cleared_before {
         return false;
     }
 
@@ -307,8 +331,8 @@ fn knows_last_change(world: &World, id: NodeId) -> bool {
         // The node would return to the old ring, which gets every write until `Retiring`.
         world.topology.stage() != Some(Stage::Retiring)
     } else {
-        // The node would continue to its next ring. That ring has all the data only if the true
-        // change leads to it too, and has finished copying.
-        !true_record.can_abort() && node_record.next_members() == true_record.next_members()
+        // The node would continue to its next ring. That ring has all the data only if the newest
+        // topology leads to it too, and the copying has finished.
+        !newest.can_abort() && node_record.next_members() == newest.next_members()
     }
 }

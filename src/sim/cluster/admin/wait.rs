@@ -87,7 +87,7 @@ pub(super) fn poll_idle_leader(
     timer.leaderless_since = None;
 
     // If an earlier job's repair was lost with its leader, it is restarted and goes first.
-    cluster.retry_change();
+    cluster.retry_lost_repair();
     if cluster.changes.is_idle() && cluster.world.takes_commands(leader) {
         return Poll::Ready(Ok(leader));
     }

@@ -56,8 +56,8 @@ pub(in crate::cluster) use anomalies::{
 #[derive(Debug, Default)]
 pub struct AckHistory {
     keys: KeyMap<KeyHistory>,
-    /// The [`entry_hash`] of every written entry, except the last one of each key.
-    overwritten: HashSet<u64, ByToken<0>>,
+    /// The [`entry_hash`] of every written entry, except each key's [`KeyHistory::last_hash`].
+    earlier_hashes: HashSet<u64, ByToken<0>>,
     /// True if the hashes are no longer kept, which disables the check that nodes hold only what
     /// clients wrote (KV-4). Set automatically after many overwrites.
     pub(in crate::cluster) forgets_entries: bool,
@@ -109,7 +109,7 @@ pub struct KeyHistory {
     /// The newest acknowledged write.
     pub(in crate::cluster) acked: Option<AckedWrite>,
     /// The [`entry_hash`] of the last entry that was written, or 0 before the first.
-    last_written: u64,
+    last_hash: u64,
     /// `None` for most keys.
     special: Option<Box<SpecialWrites>>,
 }
@@ -117,16 +117,54 @@ pub struct KeyHistory {
 /// The writes of a key that are more than a plain put with a known outcome.
 #[derive(Debug, Default)]
 struct SpecialWrites {
-    /// The newest delete that was acknowledged or is indeterminate.
-    deleted: Option<Version>,
-    /// The deletes without an outcome: they are under way, or their coordinator is gone.
-    deleting: BTreeSet<Version>,
-    /// The versions that expire, and when.
-    expiring: Vec<(Version, Time)>,
-    /// The version and the id of each value that an update has stored again.
-    rewritten: Vec<(Version, Version)>,
+    deletes: Deletes,
+    /// The versions that expire, each with its expiry time.
+    expiring: Vec<Deadline<Time>>,
+    /// The versions under which an update has stored an old value again, each with the value's id.
+    /// A clear that reaches the id deletes the value, although its version is higher.
+    rewritten: Vec<Deadline<Version>>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<TimedWrite>,
+}
+
+/// The deletes of a key that may take effect. A delete is pending from `start` until it fails, or
+/// until it is *settled*: acknowledged or indeterminate.
+#[derive(Debug, Default)]
+struct Deletes {
+    /// These are under way, or their coordinator is gone.
+    pending: BTreeSet<Version>,
+    newest_settled: Option<Version>,
+}
+
+impl Deletes {
+    fn start(&mut self, tombstone: &Entry) {
+        let is_plain_delete = tombstone.lineage.is_none();
+        if is_plain_delete {
+            self.pending.insert(tombstone.version);
+        } else {
+            // An update may send several entries, and only the last one gets an outcome. So each
+            // counts as indeterminate at once.
+            self.newest_settled = self.newest_settled.max(Some(tombstone.version));
+        }
+    }
+
+    /// Does nothing unless `version` is a pending delete.
+    fn settle(&mut self, version: Version) {
+        if self.pending.remove(&version) {
+            self.newest_settled = self.newest_settled.max(Some(version));
+        }
+    }
+
+    fn newest(&self) -> Option<Version> {
+        self.newest_settled.max(self.pending.last().copied())
+    }
+}
+
+/// A version that may be gone without a delete, once the time or a clear has reached `at`.
+#[derive(Clone, Copy, Debug)]
+struct Deadline<T> {
+    version: Version,
+    at: T,
 }
 
 /// A write that was acknowledged to its client.
@@ -296,48 +334,38 @@ impl KeyHistory {
     /// clock was set back and its WAL lost the first write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
         let Some(special) = &self.special else { return false };
-        let newest_delete = special.deleted.max(special.deleting.last().copied());
-        if newest_delete.is_some_and(|delete| delete >= version) {
-            return true;
-        }
-        special.expiring.iter().any(|&(expiring, at)| expiring >= version && at <= now)
+        special.deletes.newest().is_some_and(|delete| delete >= version)
+            || special.expiring.iter().any(|expiry| expiry.version >= version && expiry.at <= now)
     }
 
     fn special_mut(&mut self) -> &mut SpecialWrites {
         self.special.get_or_insert_default()
     }
 
-    /// If `version` is a delete without an outcome, notes that it is acknowledged or indeterminate.
+    /// Notes that the write of `version` is acknowledged or indeterminate, in case it is a delete.
     fn settle_delete(&mut self, version: Version) {
-        if let Some(special) = &mut self.special
-            && special.deleting.remove(&version)
-        {
-            special.deleted = special.deleted.max(Some(version));
+        if let Some(special) = &mut self.special {
+            special.deletes.settle(version);
         }
     }
 
-    /// Notes that a clear has deleted the rewritten values with ids up to `before`, although their
-    /// versions are higher. They are treated as expired from now on.
+    /// Notes that a clear has deleted the rewritten values with ids up to `before`. They are
+    /// treated as expired from now on.
     fn clear_rewritten(&mut self, before: Version) {
         let Some(special) = self.special.as_deref_mut() else { return };
-        for (version, _) in special.rewritten.extract_if(.., |(_, id)| *id <= before) {
-            special.expiring.push((version, Time(0)));
+        for cleared in special.rewritten.extract_if(.., |rewritten| rewritten.at <= before) {
+            special.expiring.push(Deadline { version: cleared.version, at: Time(0) });
         }
     }
 }
 
-/// Bounds the memory of `expiring` or `rewritten` by collapsing it into one pair.
-///
-/// Each pair is a version and the threshold from which it may be gone: its expiry time, or the id
-/// that a clear must reach. The remaining pair has the highest version and the lowest threshold, so
-/// it excuses every loss that any of the pairs excused.
-fn collapse<T: Ord + Copy>(pairs: &mut Vec<(Version, T)>) {
-    let Some((mut max_version, mut min_threshold)) = pairs.pop() else { return };
-    for (version, threshold) in pairs.drain(..) {
-        max_version = max_version.max(version);
-        min_threshold = min_threshold.min(threshold);
-    }
-    pairs.push((max_version, min_threshold));
+/// Replaces `deadlines` by one, to bound their memory. That one has the highest version and the
+/// earliest `at`, so it excuses every loss that any of them excused.
+fn collapse<T: Ord + Copy>(deadlines: &mut Vec<Deadline<T>>) {
+    let merged = deadlines
+        .drain(..)
+        .reduce(|a, b| Deadline { version: a.version.max(b.version), at: a.at.min(b.at) });
+    deadlines.extend(merged);
 }
 
 /// Hashes a key with the version, value and expiry of an entry.
@@ -353,41 +381,34 @@ fn entry_hash(key: &Key, entry: &Entry) -> u64 {
     }
 }
 
+/// Writes and reads.
 impl AckHistory {
     /// Notes an entry that a coordinator is about to write for a client.
     pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
-
-        // Note a delete. Only the entries of updates have a lineage.
         if entry.value.is_none() {
-            let special = history.special_mut();
-            if entry.lineage.is_none() {
-                special.deleting.insert(entry.version);
-            } else {
-                // An update may send several entries, and only the last one gets an outcome. So
-                // each counts as indeterminate at once.
-                special.deleted = special.deleted.max(Some(entry.version));
-            }
+            history.special_mut().deletes.start(entry);
         }
 
         // Remember the entry's hash (KV-4). A known hash means that this entry was noted before.
         if !self.forgets_entries {
             let hash = entry_hash(key, entry);
-            if history.last_written == hash || self.overwritten.contains(&hash) {
+            if history.last_hash == hash || self.earlier_hashes.contains(&hash) {
                 return;
             }
-            let previous_hash = mem::replace(&mut history.last_written, hash);
+            let previous_hash = mem::replace(&mut history.last_hash, hash);
             if previous_hash != 0 {
-                self.overwritten.insert(previous_hash);
+                self.earlier_hashes.insert(previous_hash);
             }
         }
 
         // Note how the value can vanish without a delete: by expiry, or by a clear of its id.
-        if let Some(expires) = entry.expires {
-            history.special_mut().expiring.push((entry.version, expires));
+        let version = entry.version;
+        if let Some(at) = entry.expires {
+            history.special_mut().expiring.push(Deadline { version, at });
         }
-        if entry.id() < entry.version {
-            history.special_mut().rewritten.push((entry.version, entry.id()));
+        if entry.id() < version {
+            history.special_mut().rewritten.push(Deadline { version, at: entry.id() });
             history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
         }
 
@@ -398,23 +419,23 @@ impl AckHistory {
             collapse(&mut special.expiring);
             collapse(&mut special.rewritten);
         }
-        if self.overwritten.len() > MAX_OVERWRITES {
+        if self.earlier_hashes.len() > MAX_OVERWRITES {
             self.forgets_entries = true;
-            self.overwritten = HashSet::default();
+            self.earlier_hashes = HashSet::default();
         }
     }
 
     /// Notes that a write has definitely failed.
     pub(in crate::cluster) fn on_failed(&mut self, key: &Key, version: Version) {
         if let Some(special) = self.keys.get_mut(key).and_then(|history| history.special.as_mut()) {
-            special.deleting.remove(&version);
+            special.deletes.pending.remove(&version);
         }
     }
 
     /// Makes `write` the key's newest acknowledged write, unless a clear has deleted it or a higher
     /// version is acknowledged.
     pub fn acknowledged(&mut self, key: &Key, mut write: AckedWrite) {
-        if self.cleared_before.is_some_and(|cleared| write.version <= cleared) {
+        if self.is_cleared(write.version) {
             return;
         }
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
@@ -480,7 +501,10 @@ impl AckHistory {
             }
         }
     }
+}
 
+/// Clears and ring changes, which take copies away.
+impl AckHistory {
     /// Notes that an operator has deleted all versions up to `before`.
     pub(in crate::cluster) fn on_cleared(&mut self, before: Version) {
         // This is called for every new topology, and most repeat the previous clear.
@@ -572,18 +596,14 @@ impl AckHistory {
         }
         lost_keys
     }
+}
 
-    /// Records the effect of a power loss on a key, once the node has restarted.
-    pub fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
-        if loss.kept < loss.had {
-            self.power_losses.entry(key).or_default().push(loss);
-        }
-    }
-
+/// Queries about writes.
+impl AckHistory {
     /// Returns the number of keys, and of hashes of overwritten entries.
     #[cfg(test)]
     pub(in crate::cluster) fn size(&self) -> (usize, usize) {
-        (self.keys.len(), self.overwritten.len())
+        (self.keys.len(), self.earlier_hashes.len())
     }
 
     pub fn get(&self, key: &Key) -> Option<&KeyHistory> {
@@ -647,8 +667,8 @@ impl AckHistory {
         }
         let hash = entry_hash(key, entry);
         let history = self.get(key);
-        if history.is_some_and(|history| history.last_written == hash)
-            || self.overwritten.contains(&hash)
+        if history.is_some_and(|history| history.last_hash == hash)
+            || self.earlier_hashes.contains(&hash)
         {
             return true;
         }
@@ -661,10 +681,22 @@ impl AckHistory {
             return true;
         }
         let Some(KeyHistory { special: Some(special), .. }) = history else { return false };
-        special
-            .expiring
-            .iter()
-            .any(|&(version, expires)| version == entry.version && expires <= now)
+        special.expiring.iter().any(|expiry| expiry.version == entry.version && expiry.at <= now)
+    }
+
+    /// Returns true if `clear --data` has deleted this version.
+    fn is_cleared(&self, version: Version) -> bool {
+        self.cleared_before.is_some_and(|cleared| version <= cleared)
+    }
+}
+
+/// Power losses.
+impl AckHistory {
+    /// Records the effect of a power loss on a key, once the node has restarted.
+    pub fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
+        if loss.kept < loss.had {
+            self.power_losses.entry(key).or_default().push(loss);
+        }
     }
 
     /// Returns the power losses that took this version from a node.

@@ -30,8 +30,8 @@ pub(crate) struct Host {
     pub(crate) process: Option<HostProcess>,
     /// The number of processes started here.
     pub(crate) generation: u64,
-    /// The last backup: the epoch of the node's topology then, and the contents of each file.
-    pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
+    /// The last backup of its files.
+    pub(crate) backup: Option<Backup>,
     /// True once a forced removal has abandoned this node. The operator never restarts it.
     pub(crate) is_given_up: bool,
     /// True if its disk was corrupted since its last start.
@@ -54,6 +54,13 @@ pub(crate) struct Host {
     pub(crate) queue: RequestQueue,
     /// The number of clients that wait for it as their coordinator.
     pub(crate) in_flight: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Backup {
+    /// The epoch of the node's topology when the backup was taken.
+    pub(crate) epoch: Epoch,
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
 }
 
 /// The end of a log just before a crash. The simulator keeps it to show which records the crash has

@@ -266,11 +266,10 @@ impl Hosts {
     /// Returns true if a node is up, and its last backup was taken under its present topology.
     pub fn has_current_backup(&self, name: &str) -> bool {
         let Ok(id) = self.find(name) else { return false };
-        let Some(Host { backup: Some((epoch, _)), process: Some(process), .. }) = self.get(id)
-        else {
+        let Some(Host { backup: Some(backup), process: Some(process), .. }) = self.get(id) else {
             return false;
         };
-        *epoch == process.replica().topology_epoch()
+        backup.epoch == process.replica().topology_epoch()
     }
 
     /// Returns true if some node has started on a corrupt disk without noticing.

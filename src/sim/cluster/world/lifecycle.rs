@@ -1,4 +1,4 @@
-//! The node lifecycle: creation, kill, power loss, disk corruption, restart and removal.
+//! The node lifecycle: creation, kill, power loss, disk damage, restart, removal and shutdown.
 //!
 //! # Power loss
 //! Each node has its own wrapper around the cluster's disk, which tracks what the node has fsynced
@@ -9,6 +9,12 @@
 //! id, as on a real machine, and starts as *recovering*: it takes writes but answers no reads until
 //! it has merged each of its ranges with enough intact replicas to overlap every write quorum. If
 //! too few are intact, it waits until all replicas are up and merges what they have.
+//!
+//! # Shutdown
+//! Closing the cluster takes three steps, so that the next opening can detect lost records:
+//! 1. [`World::seal_logs`] ends each log with a record which proves that the rest was synced.
+//! 2. [`World::save_marks`] saves each log's *mark*, the position up to which it is synced.
+//! 3. [`World::note_closed`] writes the *shutdown marker*, a file that says where the logs end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,46 +32,53 @@ use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
 use super::disks::files_remain;
-use super::host::Host;
+use super::host::{Backup, Host};
 use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
 impl World {
-    /// Ends the process of a node that is up. Its files stay as they are, unless it has bit rot: a
-    /// flipped bit that so far only the node's reads have seen.
+    /// Crashes a node that is up. Its files stay as they are, unless it has bit rot.
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
-        let Some((file, offset, bit)) = self.take_rot(id) else {
-            self.crash_process(id, crash, sink);
-            return;
-        };
-
-        // The flipped bit reaches the file now, so even a plain kill loses synced records.
-        self.begin_damage(id, sink);
-        let crash = if crash == Crash::Kill { Crash::Rollback } else { crash };
-        self.crash_process(id, crash, sink);
-        self.dir.persist_rot(&file, offset, bit);
-        sink.observe(self, Observation::Damaged { node: id, damage: DiskCorruption::Rot });
-    }
-
-    /// Notes that a node's disk is about to be corrupted.
-    fn begin_damage(&mut self, id: NodeId, sink: &mut impl Sink) {
-        sink.observe(self, Observation::Damaging(id));
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.was_disk_damaged = true;
+        match self.take_rot(id) {
+            None => self.stop_abruptly(id, crash, sink),
+            // So far only the node's reads have seen the flipped bit. It reaches the file now, so
+            // even a plain kill loses synced records.
+            Some((file, offset, bit)) => {
+                self.begin_damage(id, sink);
+                let crash = if crash == Crash::Kill { Crash::Rollback } else { crash };
+                self.stop_abruptly(id, crash, sink);
+                self.dir.persist_rot(&file, offset, bit);
+                sink.observe(self, Observation::Damaged { node: id, damage: DiskCorruption::Rot });
+            }
         }
     }
 
-    fn crash_process(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
+    /// The part of a crash that changes no file: drops the process and abandons its clients.
+    fn stop_abruptly(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         sink.observe(self, Observation::Crashing { node: id, crash });
         if let Some(host) = self.hosts.get_mut(id) {
             host.remember_log(crash, self.now, &self.dir);
         }
-        self.end_process(id, sink);
+        self.drop_process(id, sink);
         sink.observe(self, Observation::Crashed { node: id, crash });
 
         // Drop the events that waited for a paused process, and let its clients time out.
         self.discard_deferred(id, sink);
         self.clients.orphan(id, self.now, &mut self.queue);
+    }
+
+    /// Drops the process of a node, if it has one.
+    fn drop_process(&mut self, id: NodeId, sink: &mut impl Sink) {
+        if self.hosts.is_down(id) {
+            return;
+        }
+
+        sink.observe(self, Observation::ProcessEnding(id));
+        if let Some(process) = self.hosts.get_mut(id).and_then(|host| host.process.take()) {
+            self.faults.last_disruption = self.now;
+            sink.observe(self, Observation::ProcessEnded { node: id, hints: &process.node.end() });
+        }
+        self.empty_queue(id, sink);
     }
 
     /// Cuts the power of a node that is up. Returns the number of bytes that it had not synced.
@@ -85,12 +98,12 @@ impl World {
 
         let mark = self.hosts.process(id).and_then(|process| process.replica().mark());
         if let Some(host) = self.hosts.get_mut(id) {
-            host.backup = mark.map(|mark| (mark.epoch, files));
+            host.backup = mark.map(|mark| Backup { epoch: mark.epoch, files });
         }
         Ok(())
     }
 
-    /// Crashes a node that is up, and corrupts its disk.
+    /// Crashes a node that is up, and damages its disk.
     pub(crate) fn damage_disk(
         &mut self,
         id: NodeId,
@@ -100,6 +113,8 @@ impl World {
         let name = &self.hosts.name(id);
         self.begin_damage(id, sink);
 
+        // A backup is restored while the machine stays on. The boot id thus stays the same, and
+        // does not warn the node that it has lost writes.
         if damage == DiskCorruption::Backup {
             self.crash(id, Crash::Rollback, sink);
         } else {
@@ -107,7 +122,7 @@ impl World {
         }
 
         let backup = self.hosts.get(id).and_then(|host| host.backup.as_ref());
-        let files = backup.map(|(_, files)| files);
+        let files = backup.map(|backup| &backup.files);
         let result = self.dir.corrupt(name, damage, files, self.store_options());
         self.apply_disk_fault(id);
 
@@ -116,24 +131,30 @@ impl World {
         result.map_err(|error| StorageError::writing(name, &error).into())
     }
 
-    /// Notes that a node has restarted. Returns true if its disk was corrupted and the node is
-    /// unaware of that.
+    /// Notes that a node's disk is about to be damaged, for [`World::note_restart`].
+    fn begin_damage(&mut self, id: NodeId, sink: &mut impl Sink) {
+        sink.observe(self, Observation::Damaging(id));
+        if let Some(host) = self.hosts.get_mut(id) {
+            host.was_disk_damaged = true;
+        }
+    }
+
+    /// Notes that a node has restarted. Returns true if its disk was damaged and the node has not
+    /// noticed: it mistook the damage for a torn write, or runs on a backup.
     pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
         let Some(host) = self.hosts.get_mut(id) else { return false };
-        let is_unaware = host.was_disk_damaged && !has_noticed_damage;
-        host.was_disk_damaged = false;
-
-        if is_unaware {
-            // The node mistook corruption for a torn write, or runs on a backup. It may unknowingly
-            // have lost a vote.
-            host.has_lost_unnoticed = true;
-            if self.topology.record().voters == [id] {
-                // The node is the only voter, so no other node remembers the terms that it has led.
-                // It may be elected in an earlier term next.
-                self.ready_term = 0;
-            }
+        let was_damaged = std::mem::take(&mut host.was_disk_damaged);
+        if !was_damaged || has_noticed_damage {
+            return false;
         }
-        is_unaware
+        host.has_lost_unnoticed = true;
+
+        // The node may have lost its term. If it is the only voter, it may be elected in an earlier
+        // term next. The simulator ignores leaders below `ready_term`, so that must start over.
+        if self.topology.record().voters == [id] {
+            self.ready_term = 0;
+        }
+        true
     }
 
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
@@ -160,10 +181,10 @@ impl World {
     /// Returns the configuration of a node that starts from its log alone.
     pub(crate) fn node_config(&mut self, id: NodeId, name: &str) -> NodeConfig {
         let generation = self.hosts.get(id).map_or(0, |host| host.generation);
-        // The name of the stream seeds the node's random numbers. It must differ for each start,
-        // or the node could repeat its versions. `generation` counts only this session's starts, so
-        // a reopened cluster adds where its logs ended.
-        let stream = match self.reopened_after {
+        // This label seeds the node's random numbers. It must differ for each start, or the node
+        // could repeat its versions. `generation` counts only this session's starts, so a reopened
+        // cluster adds where its logs ended.
+        let seed_label = match self.reopened_after {
             Some((time, term)) => {
                 format!("start {generation} of node {} after {} in term {term}", id.0, time.0)
             }
@@ -187,7 +208,7 @@ impl World {
             witness: Witness::default(),
             boot: self.dir.boot_id(name),
             is_first: generation == 0 && self.reopened_after.is_none(),
-            rng: self.streams.stream(&stream),
+            rng: self.streams.stream(&seed_label),
         }
     }
 
@@ -223,18 +244,22 @@ impl World {
         Ok(recovered)
     }
 
-    /// Drops the process of a node, if it has one.
-    fn end_process(&mut self, id: NodeId, sink: &mut impl Sink) {
-        if self.hosts.is_down(id) {
-            return;
-        }
+    /// Records a member's missing log as lost, so that the node starts empty and recovering.
+    /// Returns a note for the operator.
+    ///
+    /// Without `recover_prefix` a missing log is an error, like a missing segment.
+    pub(crate) fn replace_log(&self, name: &str) -> Result<String, Error> {
+        self.dir.directory.replace_missing_wal(name, self.config.recover_prefix)?;
+        Ok(directory::missing_wal_note(name))
+    }
 
-        sink.observe(self, Observation::ProcessEnding(id));
-        if let Some(process) = self.hosts.get_mut(id).and_then(|host| host.process.take()) {
-            self.faults.last_disruption = self.now;
-            sink.observe(self, Observation::ProcessEnded { node: id, hints: &process.node.end() });
+    /// Calls [`World::replace_log`] if a node has no log.
+    pub(crate) fn replace_log_if_missing(&self, name: &str) -> Result<Option<String>, Error> {
+        if Wal::exists(&*self.dir.disk(), name)? {
+            Ok(None)
+        } else {
+            self.replace_log(name).map(Some)
         }
-        self.empty_queue(id, sink);
     }
 
     /// Stops the nodes that the topology no longer names, and removes their files. Returns notes
@@ -256,7 +281,7 @@ impl World {
             sink.observe(self, Observation::HostRemoving(id));
 
             // This closes the files before they are deleted.
-            self.end_process(id, sink);
+            self.drop_process(id, sink);
             let Some(Host { name, .. }) = self.hosts.remove(id) else { continue };
             if may_delete && let Err(why) = self.dir.remove(&name) {
                 notes.push(files_remain(&name, &why));
@@ -268,7 +293,7 @@ impl World {
 
     /// Fsyncs the files on the real machine that runs the simulator, unless the policy is `never`.
     /// The simulated disks do not count this as an fsync.
-    pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
+    pub(crate) fn sync_real_disk(&mut self) -> Result<(), Error> {
         if self.config.sync == SyncPolicy::Never {
             return Ok(());
         }
@@ -319,17 +344,18 @@ impl World {
         let _ = store.log_clock(self.now);
         let sealed = store.sync().and_then(|()| {
             // The close record says that everything before it is synced, so it comes after a sync.
-            // Another sync makes the close record itself durable.
-            let _ = store.log_close(self.now + Duration::from_micros(1));
+            // Another sync makes the close record itself durable. It is a clock record too, dated
+            // one tick after the first, and the next session resumes after that time.
+            let close_time = self.now + Duration::from_micros(1);
+            let _ = store.log_close(close_time);
             store.sync()
         });
         // On a full disk only these records are missing, and no client asked for them.
         if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
-    /// Saves each log's *mark*, the position up to which it is synced. If the next opening finds a
-    /// log behind its mark, the log was rolled back. Failures are ignored, because older marks only
-    /// detect fewer rollbacks.
+    /// Saves each log's mark. If the next opening finds a log behind its mark, the log was rolled
+    /// back. Failures are ignored, because older marks only detect fewer rollbacks.
     pub(crate) fn save_marks(&self) {
         let directory = &self.dir.directory;
         // If the file cannot be read, at most the marks of the nodes that are down are lost. If the
@@ -349,8 +375,7 @@ impl World {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Writes the shutdown marker, which says where and when the logs end. The cluster must write
-    /// nothing afterwards.
+    /// Writes the shutdown marker, with the time. The cluster must write nothing afterwards.
     pub(crate) fn note_closed(&self) {
         // Without nodes there is nothing to resume.
         if self.hosts.is_empty() {
@@ -364,23 +389,5 @@ impl World {
             }
         }
         self.dir.directory.note_closed(&wals, Some(self.now));
-    }
-
-    /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns
-    /// a note for the operator.
-    ///
-    /// Without `recover_prefix` a missing log is an error, like a missing segment.
-    pub(crate) fn replace_log(&self, name: &str) -> Result<String, Error> {
-        self.dir.directory.replace_missing_wal(name, self.config.recover_prefix)?;
-        Ok(directory::missing_wal_note(name))
-    }
-
-    /// Calls [`World::replace_log`] if a node has no log.
-    pub(crate) fn replace_log_if_missing(&self, name: &str) -> Result<Option<String>, Error> {
-        if Wal::exists(&*self.dir.disk(), name)? {
-            Ok(None)
-        } else {
-            self.replace_log(name).map(Some)
-        }
     }
 }

@@ -61,39 +61,22 @@ impl Ownership {
 
         // Visit the keys in order, so that the initial writes always get the same clients.
         let by_key: BTreeMap<_, _> = by_key.into_iter().collect();
-        let mut changed_keys = BTreeSet::new();
+        let mut foreign_keys = BTreeSet::new();
         let mut initial_values = Vec::new();
         for (key, operations) in by_key {
             let values = self.initial_values(&operations);
             if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
-                changed_keys.insert(key.clone());
+                foreign_keys.insert(key.clone());
             } else if values.iter().any(Option::is_some) {
                 // Only a key that may have begun with a value needs initial writes.
                 initial_values.extend(values.into_iter().map(|value| (key.clone(), value)));
             }
         }
 
-        // All initial writes start before the first one ends, so that any of a key's values may
-        // win. Overlapping operations need different clients, so each write gets a new one.
-        let count = initial_values.len() as u64;
-        let first_client =
-            operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
-        let moment = |tick| Moment { tick, time: Time(0) };
-        let initial_writes = (0..).zip(initial_values).map(|(nth, (key, value))| RecordedOp {
-            client: first_client + nth,
-            node: None,
-            key,
-            action: Action::Initial(value),
-            outcome: OpStatus::Ok,
-            is_unavailable: false,
-            start: moment(1 + nth),
-            end: moment(1 + nth + count),
-            line: 0,
-        });
-
-        operations.retain(|operation| !changed_keys.contains(&operation.key));
+        let initial_writes = initial_writes(initial_values, operations);
+        operations.retain(|operation| !foreign_keys.contains(&operation.key));
         operations.splice(..0, initial_writes);
-        changed_keys.into_iter().collect()
+        foreign_keys.into_iter().collect()
     }
 
     /// Returns the values that a key may have begun with, where `None` means no value. These are
@@ -133,24 +116,26 @@ impl Ownership {
         let first_write_end =
             successes().filter(|op| op.action.is_write()).map(|write| write.end).min();
 
-        // Returns true if `value`, which `operation` found, is not foreign.
-        let is_known = |operation: &RecordedOp, value: Option<Value>| {
-            if written_values.contains(&value) {
-                return true;
-            }
-            let Some(bytes) = &value else {
-                let follows_write = first_write_end.is_some_and(|end| operation.start >= end);
-                return !self.is_foreign_delete(initial, follows_write);
-            };
+        let may_find_value = |value: Value| {
             // An increment with an unknown sum may have written any number.
-            initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some())
+            let may_be_sum = has_unknown_sum && parse_integer(&value).is_some();
+            let value = Some(value);
+            written_values.contains(&value) || initial.contains(&value) || may_be_sum
+        };
+        let may_find_nothing = |operation: &RecordedOp| {
+            let follows_write = first_write_end.is_some_and(|end| operation.start >= end);
+            written_values.contains(&None) || !self.is_foreign_delete(initial, follows_write)
         };
 
         for operation in successes() {
-            let Some(value) = operation.action.found() else { continue };
-            // An increment from 0 may also have found no value.
-            let is_explained = is_known(operation, value)
-                || (is_increment_from_zero(operation) && is_known(operation, None));
+            let Some(found) = operation.action.found() else { continue };
+            let is_explained = match found {
+                Some(value) => {
+                    may_find_value(value)
+                        || (is_increment_from_zero(operation) && may_find_nothing(operation))
+                }
+                None => may_find_nothing(operation),
+            };
             if !is_explained {
                 return true;
             }
@@ -158,9 +143,8 @@ impl Ownership {
         false
     }
 
-    /// Decides whom to blame when an operation finds no value, although the session never deleted
-    /// the key. Returns true to blame an outside cause. Returns false to keep the key in the
-    /// history, so that the checker can report a lost write if there was one.
+    /// An operation has found no value, although the session never deleted the key. Returns true if
+    /// the cause may lie outside the session. Otherwise the checker judges whether a write is lost.
     ///
     /// The operation `follows_write` if it began after one of the session's writes had succeeded.
     fn is_foreign_delete(&self, initial: &BTreeSet<Option<Value>>, follows_write: bool) -> bool {
@@ -173,6 +157,31 @@ impl Ownership {
             _ => !initial.is_empty() && !may_have_begun_empty,
         }
     }
+}
+
+/// Returns a write for each key and each value that it may have begun with.
+///
+/// All of them start before the first one ends, so that any of a key's values may win. Overlapping
+/// operations need different clients, so each write gets one that `operations` do not have.
+fn initial_writes(
+    values: Vec<(Value, Option<Value>)>,
+    operations: &[RecordedOp],
+) -> Vec<RecordedOp> {
+    let count = values.len() as u64;
+    let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+    let moment = |tick| Moment { tick, time: Time(0) };
+    let writes = (0..).zip(values).map(|(nth, (key, value))| RecordedOp {
+        client: first_client + nth,
+        node: None,
+        key,
+        action: Action::Initial(value),
+        outcome: OpStatus::Ok,
+        is_unavailable: false,
+        start: moment(1 + nth),
+        end: moment(1 + nth + count),
+        line: 0,
+    });
+    writes.collect()
 }
 
 /// Returns true for an increment whose sum is its own amount, so that it found 0 or no value.

@@ -53,16 +53,14 @@ use crate::cluster::world::World;
 pub(in crate::cluster) struct AnomalyLog {
     pub conflicts: HiddenWrites,
     pub lost_to_skew: HiddenWrites,
-    /// The destroyed writes, in one set for each [`Destruction`]. The token stands for the key.
-    lost_to_disks: BTreeSet<(Token, Version)>,
-    lost_to_removal: BTreeSet<(Token, Version)>,
-    lost_to_updates: BTreeSet<(Token, Version)>,
+    destroyed: DestroyedWrites,
     stale_reads: u64,
     max_staleness: Option<Duration>,
-    /// The last write of the keys with a hidden or destroyed write. For all other keys, the last
-    /// write is the [newest](AckHistory::newest).
+    /// Usually a key's last write is its [newest](AckHistory::newest). This has the last write of
+    /// the keys for which that may not hold. `on_hidden` and `count_lost` add a key, and
+    /// `on_newest` removes it again.
     last_writes: BTreeMap<Key, DueWrite>,
-    /// The write that each read in flight should return.
+    /// The due write of each read, from `start_read` until `end_read` or `on_answered`.
     reads: BTreeMap<OperationId, DueWrite>,
     /// The acknowledged writes that were overwritten most recently. If a key falls back from
     /// version 3 to version 1, this tells that version 2 is lost too.
@@ -132,19 +130,21 @@ impl AckHistory {
         // replace.
         self.detect_conflict(key, &write, &start);
 
-        if let Some(winner) = start.hiding_write(write.version, replica_version) {
-            self.on_hidden(key, write, winner);
-            return true;
+        let hidden_by = start.hiding_write(write.version, replica_version);
+        match hidden_by {
+            None => {
+                self.note_if_overwritten(key, &write);
+                self.acknowledged(key, write);
+            }
+            Some(winner) => self.on_hidden(key, write, winner),
         }
-        self.note_if_overwritten(key, &write);
-        self.acknowledged(key, write);
-        false
+        hidden_by.is_some()
     }
 
     /// Notes an acknowledged `write` that is hidden by `winner`, an earlier but newer write.
     fn on_hidden(&mut self, key: &Key, write: AckedWrite, winner: &TimedWrite) {
         // A destroyed write hides nothing, so then there is no loss to count.
-        if self.anomalies.was_destroyed(key, winner.version) {
+        if self.anomalies.destroyed.contains(key, winner.version) {
             self.note_if_overwritten(key, &write);
         } else {
             self.anomalies.lost_to_skew.push(key, &write.summary(), winner);
@@ -182,7 +182,7 @@ impl AckHistory {
             return;
         }
         // An equal value hides nothing, and a destroyed write is counted as lost instead.
-        if other.hash() == write.hash() || self.anomalies.was_destroyed(key, other.version) {
+        if other.hash() == write.hash() || self.anomalies.destroyed.contains(key, other.version) {
             return;
         }
 
@@ -285,8 +285,8 @@ impl AckHistory {
         if !skips_write {
             return;
         }
-        // There is no new loss if the value is equal, or if the write is counted already.
-        if due.matches(Some(entry), now) || self.anomalies.was_destroyed(key, due.newest_version) {
+        let is_counted = self.anomalies.destroyed.contains(key, due.newest_version);
+        if is_counted || due.matches(Some(entry), now) {
             return;
         }
 
@@ -304,56 +304,53 @@ impl AckHistory {
     ) {
         let mut overwritten = self.anomalies.overwritten_at(surviving.keys().map(Key::token));
         for (key, &survivor) in surviving {
-            let mut hashes = overwritten.remove(&key.token()).unwrap_or_default();
+            let mut acked = overwritten.remove(&key.token()).unwrap_or_default();
             if let Some(newest) = self.newest(key) {
-                hashes.insert(newest.version, newest.hash());
+                acked.insert(newest.version, newest.hash());
             }
 
-            // `hashes` now has the key's acknowledged writes. Walk back from the newest, and count
-            // each as lost until one is kept.
-            for (&version, hash) in hashes.iter().rev() {
-                // A write is kept if the survivor has replaced it, or has the same value. Without a
-                // survivor, it is kept only if the key may have been deleted anyway.
-                let is_kept = match survivor {
-                    Some(survivor) => version <= survivor || hashes.get(&survivor) == Some(hash),
-                    None => self.may_be_deleted_since(key, version, now),
-                };
-                if is_kept || self.is_cleared(version) {
-                    break;
-                }
-                if !self.anomalies.was_destroyed(key, version) {
+            for version in self.lost_versions(key, &acked, survivor, now) {
+                if !self.anomalies.destroyed.contains(key, version) {
                     self.count_lost(key, version, cause);
                 }
             }
         }
     }
 
-    fn count_lost(&mut self, key: &Key, version: Version, cause: Destruction) {
-        let lost = match cause {
-            Destruction::Disk => &mut self.anomalies.lost_to_disks,
-            Destruction::ForcedRemoval => &mut self.anomalies.lost_to_removal,
-            Destruction::Update => &mut self.anomalies.lost_to_updates,
+    /// Returns the versions among a key's acknowledged `writes` that are lost if only `survivor` is
+    /// left. Walks back from the newest, until a write is kept or cleared.
+    fn lost_versions(
+        &self,
+        key: &Key,
+        writes: &HashesByVersion,
+        survivor: Option<Version>,
+        now: Time,
+    ) -> Vec<Version> {
+        let is_kept = |version: Version| match survivor {
+            // The survivor has replaced the write, or has the same value.
+            Some(survivor) => version <= survivor || writes.get(&survivor) == writes.get(&version),
+            None => self.may_be_deleted_since(key, version, now),
         };
-        lost.insert((key.token(), version));
+        let newest_first = writes.keys().rev().copied();
+        newest_first.take_while(|&version| !is_kept(version) && !self.is_cleared(version)).collect()
+    }
+
+    fn count_lost(&mut self, key: &Key, version: Version, cause: Destruction) {
+        self.anomalies.destroyed.insert(key, version, cause);
         // After a forced removal the history forgets the key's newest write. Keep a copy, because a
         // read that misses a lost write is still stale.
         if let Some(due) = self.last_write(key) {
             self.anomalies.last_writes.insert(key.clone(), due);
         }
     }
-
-    /// Returns true if `clear --data` has deleted this version.
-    fn is_cleared(&self, version: Version) -> bool {
-        self.cleared_before.is_some_and(|cleared| version <= cleared)
-    }
 }
 
 impl AnomalyLog {
     pub fn counts(&self) -> AnomalyCounts {
         let lost_to_skew = self.lost_to_skew.count;
-        let lost_to_disks = self.lost_to_disks.len() as u64;
-        let lost_to_removal = self.lost_to_removal.len() as u64;
-        let lost_to_updates = self.lost_to_updates.len() as u64;
+        let lost_to_disks = self.destroyed.by_disks.len() as u64;
+        let lost_to_removal = self.destroyed.by_removal.len() as u64;
+        let lost_to_updates = self.destroyed.by_updates.len() as u64;
         AnomalyCounts {
             conflicts: self.conflicts.count,
             lost_writes: lost_to_skew + lost_to_disks + lost_to_removal + lost_to_updates,
@@ -371,9 +368,8 @@ impl AnomalyLog {
     /// lost after all.
     pub fn on_put(&mut self, key: &Key, version: Version) {
         let write = (key.token(), version);
-        for lost in [&mut self.lost_to_disks, &mut self.lost_to_removal] {
-            lost.remove(&write);
-        }
+        self.destroyed.by_disks.remove(&write);
+        self.destroyed.by_removal.remove(&write);
     }
 
     /// Notes that a request has ended.
@@ -409,12 +405,31 @@ impl AnomalyLog {
         }
         writes
     }
+}
 
-    fn was_destroyed(&self, key: &Key, version: Version) -> bool {
+/// The writes that are counted as destroyed, for each [`Destruction`]. A token stands for its key.
+#[derive(Debug, Default)]
+struct DestroyedWrites {
+    by_disks: BTreeSet<(Token, Version)>,
+    by_removal: BTreeSet<(Token, Version)>,
+    by_updates: BTreeSet<(Token, Version)>,
+}
+
+impl DestroyedWrites {
+    fn insert(&mut self, key: &Key, version: Version, cause: Destruction) {
+        let writes = match cause {
+            Destruction::Disk => &mut self.by_disks,
+            Destruction::ForcedRemoval => &mut self.by_removal,
+            Destruction::Update => &mut self.by_updates,
+        };
+        writes.insert((key.token(), version));
+    }
+
+    fn contains(&self, key: &Key, version: Version) -> bool {
         let write = (key.token(), version);
-        self.lost_to_disks.contains(&write)
-            || self.lost_to_removal.contains(&write)
-            || self.lost_to_updates.contains(&write)
+        self.by_disks.contains(&write)
+            || self.by_removal.contains(&write)
+            || self.by_updates.contains(&write)
     }
 }
 

@@ -7,20 +7,22 @@
 //! newest acknowledged write, and the replicas that *confirmed* it to the coordinator. The write is
 //! *destroyed*, and may be missing, once power losses have taken it from all of them.
 //!
-//! The check has two passes. The first reads every copy on every readable node, checks that it may
-//! exist at all, and counts it in a [`CopyCensus`]. The second compares the census with each
-//! acknowledged write. A node that is down, or whose log has failed, is assumed to hold whatever it
-//! should.
+//! The check has two passes:
 //!
-//! A node may purge a tombstone once its [floor](kvsim_core::protocol#terms) covers it. The floor
-//! then stands for the delete, so a missing tombstone need not be a violation.
+//! 1. `read_copies` reads every copy on a node, checks that it may exist at all, and counts it in
+//!    the [`CopyCensus`].
+//! 2. The census is compared with the acknowledged writes: by `check_stable_ring` or
+//!    `check_changing_ring`, and then by `check_acknowledged`.
+//!
+//! A missing copy is excused if its node is unreadable, if a power loss took it, or if it is a
+//! purged tombstone. The node's [floor](kvsim_core::protocol#terms) then stands for the delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::node::Replica;
 use kvsim_core::ring::Ring;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Entry, Invariant, Key, Level, NodeId, Replicas, Version, Violation};
+use kvsim_core::types::{Invariant, Key, Level, NodeId, Replicas, Version, Violation};
 
 use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
@@ -44,6 +46,12 @@ struct CopyCensus<'a> {
     total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
     unreadable: BTreeSet<NodeId>,
+    /// The keys whose replicas must be equal after a repair (REP-2).
+    repaired_keys: BTreeSet<Key>,
+    /// The stored or returned values that no client has written (KV-4).
+    unwritten: Vec<Violation>,
+    /// The copies of failed puts (KV-6).
+    failed: Vec<Violation>,
 }
 
 /// The newest acknowledged write of a key, as the census has found it.
@@ -53,16 +61,6 @@ struct CountedWrite<'a> {
     write: &'a AckedWrite,
     /// The number of replicas that hold this version or a newer one.
     up_to_date: usize,
-}
-
-/// The copies that should not exist.
-struct InvalidCopies {
-    /// Values that no client has written (KV-4).
-    unwritten: Vec<Violation>,
-    /// Copies of failed puts (KV-6).
-    failed: Vec<Violation>,
-    /// Copies from before a clear (KV-7).
-    cleared: Vec<Violation>,
 }
 
 impl StateCheck<'_> {
@@ -76,42 +74,18 @@ impl StateCheck<'_> {
         let world = self.world;
         let acks = &self.checkers.acks;
         let mut census = CopyCensus::new(world, acks);
-        let mut repaired_keys = BTreeSet::new();
-        let mut invalid = InvalidCopies {
-            // KV-4 covers the values that reads have returned, as well as the stored ones.
-            unwritten: acks.unwritten_reads.clone(),
-            failed: Vec::new(),
-            cleared: Vec::new(),
-        };
-
-        // Check each copy by itself, and count it.
         for (id, name, process) in world.hosts.running() {
-            if !world.hosts.is_readable(id) {
-                continue;
-            }
-            next_step()?;
-            let cleared_before = process.replica().topology().record().cleared_before;
-            let result = world.hosts.each_entry(id, &mut |key, entry| {
-                self.check_copy(name, &key, &entry, cleared_before, &mut invalid);
-                if self.must_be_equal(&key) {
-                    repaired_keys.insert(key.clone());
-                }
-                census.add(id, key, entry.version);
-            });
-            report.violations.append(&mut invalid.cleared);
-            if let Err(error) = result {
-                let subject = format!("{name}: reads its keys");
-                let found = format!("an error ({error})");
-                let violation =
-                    Violation::new(Invariant::Move6, subject, found, "a readable store");
-                report.add("MOVE-6", 0, [violation]);
+            if world.hosts.is_readable(id) {
+                next_step()?;
+                let cleared_before = process.replica().topology().record().cleared_before;
+                self.read_copies(id, name, cleared_before, &mut census, report);
             }
         }
 
         // Where the copies must be depends on whether the ring is changing.
         next_step()?;
         if self.ring_change.is_none() {
-            census.check_stable_ring(&repaired_keys, report);
+            census.check_stable_ring(report);
         } else {
             census.check_changing_ring(report);
         }
@@ -119,35 +93,48 @@ impl StateCheck<'_> {
 
         // Once the history has forgotten which entries clients wrote, KV-4 covers nothing.
         let checked = if acks.forgets_entries { 0 } else { acks.reads + census.total };
-        report.add("KV-4", checked, invalid.unwritten);
-        report.add("KV-6", self.checkers.values.failed.len() as u64, invalid.failed);
+        report.add("KV-4", checked, census.unwritten);
+        report.add("KV-6", self.checkers.values.failed.len() as u64, census.failed);
         Some(())
     }
 
-    /// Checks that the node `name` may hold `entry` at all (KV-4, KV-6, KV-7).
-    fn check_copy(
+    /// Adds the copies on `node` to the census, and checks that each may exist (KV-4, KV-6, KV-7).
+    fn read_copies(
         &self,
+        node: NodeId,
         name: &str,
-        key: &Key,
-        entry: &Entry,
         cleared_before: Version,
-        invalid: &mut InvalidCopies,
+        census: &mut CopyCensus<'_>,
+        report: &mut CheckReport,
     ) {
-        let violation = |invariant: Invariant, found: &str, expected: &str| {
-            let subject = format!("{name}: holds version {} of {}", entry.version, shown(key));
-            Violation::new(invariant, subject, found, expected)
-        };
+        let result = self.world.hosts.each_entry(node, &mut |key, entry| {
+            let violation = |invariant: Invariant, found: &str, expected: &str| {
+                let subject = format!("{name}: holds version {} of {}", entry.version, shown(&key));
+                Violation::new(invariant, subject, found, expected)
+            };
+            if self.checkers.values.failed.contains(&entry.version) {
+                census.failed.push(violation(Invariant::Kv6, "a copy of a failed put", "none"));
+            }
+            if entry.version <= cleared_before {
+                let found = "a copy from before a clear";
+                let expected = format!("only versions above {cleared_before}");
+                report.violations.push(violation(Invariant::Kv7, found, &expected));
+            }
+            if !self.checkers.acks.is_written(&key, &entry, self.world.latest_clock()) {
+                census.unwritten.push(violation(Invariant::Kv4, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+            }
 
-        if self.checkers.values.failed.contains(&entry.version) {
-            invalid.failed.push(violation(Invariant::Kv6, "a copy of a failed put", "none"));
-        }
-        if entry.version <= cleared_before {
-            let found = "a copy from before a clear";
-            let expected = format!("only versions above {cleared_before}");
-            invalid.cleared.push(violation(Invariant::Kv7, found, &expected));
-        }
-        if !self.checkers.acks.is_written(key, entry, self.world.latest_clock()) {
-            invalid.unwritten.push(violation(Invariant::Kv4, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+            if self.must_be_equal(&key) {
+                census.repaired_keys.insert(key.clone());
+            }
+            census.add(node, key, entry.version);
+        });
+
+        if let Err(error) = result {
+            let subject = format!("{name}: reads its keys");
+            let found = format!("an error ({error})");
+            let violation = Violation::new(Invariant::Move6, subject, found, "a readable store");
+            report.add("MOVE-6", 0, [violation]);
         }
     }
 
@@ -172,6 +159,9 @@ impl<'a> CopyCensus<'a> {
             up_to_date_counts: vec![0; acks.keys().count()],
             total: 0,
             unreadable,
+            repaired_keys: BTreeSet::new(),
+            unwritten: acks.unwritten_reads.clone(),
+            failed: Vec::new(),
         }
     }
 
@@ -218,7 +208,7 @@ impl<'a> CopyCensus<'a> {
 
     /// Checks that the copies are on their replicas and nowhere else (MOVE-6), that deletes last
     /// (KV-7), and that the replicas of the `repaired_keys` are equal (REP-2).
-    fn check_stable_ring(&self, repaired_keys: &BTreeSet<Key>, report: &mut CheckReport) {
+    fn check_stable_ring(&self, report: &mut CheckReport) {
         let now = self.world.latest_clock();
         self.check_orphans(report);
 
@@ -229,7 +219,7 @@ impl<'a> CopyCensus<'a> {
         let results = deletes.map(|(key, delete)| self.check_deleted(key, delete.version));
         report.add_each("KV-7", results);
 
-        report.add_each("REP-2", repaired_keys.iter().map(|key| self.check_equal(key)));
+        report.add_each("REP-2", self.repaired_keys.iter().map(|key| self.check_equal(key)));
     }
 
     /// Checks that a ring change keeps every acknowledged write readable (MOVE-1 to MOVE-3).
@@ -293,7 +283,8 @@ impl<'a> CopyCensus<'a> {
     fn check_count(&self, counted: CountedWrite<'_>) -> Option<Violation> {
         let CountedWrite { key, write, up_to_date, .. } = counted;
         let replicas = self.world.topology.replicas(key.token());
-        let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
+        let keeps = |node| !self.acks.has_lost(node, key, write.version);
+        let due = write.copies_due(replicas, keeps);
         // A replica that cannot be read may hold one of the copies.
         let unreadable = replicas.len() - self.readable_replicas(key).count();
         let required = due.saturating_sub(unreadable);
@@ -410,8 +401,14 @@ impl<'a> CopyCensus<'a> {
     }
 
     /// Checks that an acknowledged write stays readable while its key moves from its `old` owners
-    /// to its `new` ones. Reads ask the new owners from `ReadBoth` on, and the old owners until
-    /// `Retiring` begins.
+    /// to its `new` ones:
+    ///
+    /// ```text
+    /// stage              Fencing  Copying  ReadBoth  Retiring
+    /// writes need        both     both     both      new       (MOVE-1)
+    /// reads ask the new                    yes       yes       (MOVE-2)
+    /// reads ask the old  yes      yes      yes                 (MOVE-3)
+    /// ```
     fn check_move(
         &self,
         key: &Key,
@@ -426,12 +423,11 @@ impl<'a> CopyCensus<'a> {
         let new = next_ring.owners(key.token());
 
         // Each stage takes one epoch, so the write's epoch tells in which stage it was made.
-        let first_epoch = self.world.topology.first_epoch();
-        let is_from_change = epoch >= first_epoch;
-        let needs_both_rings = is_from_change && epoch.0 - first_epoch.0 < Stage::Retiring as u64;
+        let stages_before_write = epoch.0.checked_sub(self.world.topology.first_epoch().0);
+        let is_from_change = stages_before_write.is_some();
 
         // MOVE-1: both the old and the new owners must confirm a write made before `Retiring`.
-        if needs_both_rings {
+        if stages_before_write.is_some_and(|stages| stages < Stage::Retiring as u64) {
             for (ring, owners) in [("old", old), ("new", new)] {
                 if let Some((holders, required)) = missing_confirmations(write, level, owners) {
                     let subject = format!("version {version} of {} was acknowledged", shown(key));

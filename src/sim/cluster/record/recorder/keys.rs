@@ -123,7 +123,7 @@ impl Recorder {
             }
         }
 
-        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit {
+        self.tape.add_to_group(GroupId::Operation(op), world.now, || RecordedEvent::Commit {
             op,
             keys: placements,
             omitted,
@@ -136,8 +136,10 @@ impl Recorder {
     pub fn follow_record(&mut self, world: &World, op: u64, key: &Key) {
         if self.tape.is_typed(op) && !self.follows(key) {
             let record = self.follow_on_ring(world, key);
-            self.tape
-                .push(GroupId::Operation(op), world.now, || RecordedEvent::Record { op, record });
+            self.tape.add_to_group(GroupId::Operation(op), world.now, || RecordedEvent::Record {
+                op,
+                record,
+            });
         }
     }
 
@@ -173,9 +175,8 @@ impl Recorder {
             Request::Put { key, entry, .. } => {
                 let op = operation_of(envelope);
                 let has_operation = op.is_some_and(|op| self.tape.has_operation(op));
-                // The metrics are recorded after each of a command's first few writes, to any key.
-                let is_early_change = self.logs.allowance > 0;
-                if !(has_operation || is_early_change || self.is_tracked(key)) {
+                // While the allowance lasts, the figures are recorded after a write to any key.
+                if !(has_operation || self.allowance.remains() || self.is_tracked(key)) {
                     return None;
                 }
                 let held_version = world.hosts.version_at(envelope.to, key);
@@ -238,7 +239,7 @@ impl Recorder {
         }
 
         let event = || store_event(world, node, key, Some(&entry), cause);
-        self.tape.push(GroupId::Operation(op), world.now, event);
+        self.tape.add_to_group(GroupId::Operation(op), world.now, event);
         if self.tape.has_operation(op) {
             self.hold(key, HeldVersion { node, version, place: Place::Operation(op) });
         }
@@ -352,7 +353,9 @@ impl Recorder {
                 version: version.map(AsText),
             };
             match place {
-                Place::Operation(op) => self.tape.push(GroupId::Operation(op), world.now, event),
+                Place::Operation(op) => {
+                    self.tape.add_to_group(GroupId::Operation(op), world.now, event)
+                }
                 Place::Typed(_) => {
                     let event = self.tape.timed(world.now, event());
                     push_bounded(&mut self.typed_keys.events, event, MAX_EVENTS);

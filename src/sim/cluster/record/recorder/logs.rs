@@ -27,9 +27,6 @@ pub(super) struct LogRecorder {
     /// One for each of the world's hosts, in the same order.
     tails: Vec<LogTail>,
     pub(super) limit: RateLimit,
-    /// How many more changes (commits and cache lookups) of the running command bypass the rate
-    /// limit, so that the page's slow motion shows each of them.
-    pub(super) allowance: u32,
 }
 
 /// The end of one node's WAL, and how much of it the recording has.
@@ -75,15 +72,6 @@ enum Growth {
 }
 
 impl LogRecorder {
-    /// Notes that a WAL or a cache may have changed.
-    pub fn on_change(&mut self, world: &World, tape: &mut Tape) {
-        self.limit.has_changed = true;
-        if self.allowance > 0 {
-            self.allowance -= 1;
-            self.record(world, tape, true);
-        }
-    }
-
     /// Records changed WALs and caches, subject to the rate limit. `is_forced` bypasses the limit
     /// and records longer tails, until such events have used up [`MAX_FORCED_BYTES`].
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
@@ -104,7 +92,7 @@ impl LogRecorder {
             let events = tails.flat_map(|(tail, host)| {
                 [tail.update(world, host, length), tail.cache.update(host)]
             });
-            tape.keep(world.now, events.flatten())
+            tape.add_permanent(world.now, events.flatten())
         });
     }
 }

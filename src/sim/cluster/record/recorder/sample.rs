@@ -186,7 +186,7 @@ impl KeySampler {
             let zeros = self.sample.zeros;
             let change = Arc::new(SampleChange { zeros, ..mem::take(&mut self.change) });
             let id = content_id(&(self.token_sum, zeros));
-            tape.keep(now, [RecordedEvent::Keys { id, change }])
+            tape.add_permanent(now, [RecordedEvent::Keys { id, change }])
         });
     }
 

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 
 use kvsim_core::types::{Duration, NodeId, Time};
 
+use super::mark;
 use super::tape::Tape;
-use super::{Recorder, mark};
 use crate::api::Fault;
 use crate::api::recording::{
     MarkKind, NodeName, NodeView, RecordedEvent, figures_event, network_event, view_of,
@@ -66,13 +66,14 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    /// Calls `record` if the state has changed and the limit allows it. `record` returns the number
-    /// of bytes recorded.
+    /// Calls `record` if the state has changed and the limit allows it, and returns true if it did.
+    /// `record` returns the number of bytes recorded.
     #[inline]
-    pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+    pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) -> bool {
         if self.is_due(now) || (self.has_changed && is_forced) {
-            self.record_and_charge(now, is_forced, record);
+            return self.record_and_charge(now, is_forced, record);
         }
+        false
     }
 
     /// Returns true if something has changed, and the limit allows recording it.
@@ -82,20 +83,27 @@ impl RateLimit {
     }
 
     /// Calls `record`, and charges its bytes to the forced budget if possible, or else to the
-    /// bucket. Does nothing if neither has room.
+    /// bucket. Returns false without calling `record` if neither has room.
     #[cold]
-    fn record_and_charge(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+    fn record_and_charge(
+        &mut self,
+        now: Time,
+        is_forced: bool,
+        record: impl FnOnce() -> usize,
+    ) -> bool {
         if is_forced && self.forced_bytes < MAX_FORCED_BYTES {
             self.forced_bytes += record() as u64;
-            self.has_changed = false;
         } else if now >= self.next {
             let refill_time = Duration::from_micros(record() as u64 * MICROS_PER_BYTE);
             self.full_at = self.full_at.max(now) + refill_time;
             // Any debt is paid when only the refill of one whole bucket is left.
             let has_room_at = self.full_at - Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE);
             self.next = has_room_at.max(now + MIN_INTERVAL);
-            self.has_changed = false;
+        } else {
+            return false;
         }
+        self.has_changed = false;
+        true
     }
 }
 
@@ -103,11 +111,11 @@ impl StateRecorder {
     /// Records the ring, the faults and the state of each node, where they have changed.
     pub fn record_shape(&mut self, world: &World, tape: &mut Tape) {
         let ring = RecordedEvent::ring(&world.topology);
-        tape.keep(world.now, if_new(self.ring.replace(ring.clone()), ring));
+        tape.add_permanent(world.now, if_new(self.ring.replace(ring.clone()), ring));
 
         let old = std::mem::replace(&mut self.faults, world.faults());
         let new = &self.faults;
-        tape.keep(world.now, if_new(Some(network_event(&old)), network_event(new)));
+        tape.add_permanent(world.now, if_new(Some(network_event(&old)), network_event(new)));
 
         // Forget the removed nodes, and record the state and the faults of the others.
         self.nodes.retain(|id, _| world.hosts.contains(*id));
@@ -116,7 +124,7 @@ impl StateRecorder {
                 world.faults.active_on(*id, &world.hosts).iter().map(Fault::short).collect();
             let node =
                 RecordedEvent::Node { node: host.name.clone(), state: world.state(*id), faults };
-            tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
+            tape.add_permanent(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
         // Put a mark on the page's timeline for each fault that has ended or begun.
@@ -128,23 +136,34 @@ impl StateRecorder {
             .iter()
             .filter(|fault| !old.contains(fault))
             .map(|fault| mark(MarkKind::Fault, fault.to_string()));
-        tape.keep(world.now, ended.chain(begun));
+        tape.add_permanent(world.now, ended.chain(begun));
 
         // A new shape may change the details too.
         self.figures_limit.has_changed = true;
         self.views_limit.has_changed = true;
     }
 
-    /// Records the figures that have changed, subject to the rate limit.
-    pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+    /// Records the figures after `node` has handled a write. If they must wait for the rate limit,
+    /// tells the page that the node's figures are outdated.
+    pub fn after_write(&mut self, world: &World, tape: &mut Tape, node: NodeId, is_forced: bool) {
+        self.figures_limit.has_changed = true;
+        let is_recorded = self.record_figures(world, tape, is_forced);
+        if !is_recorded {
+            self.note_figures_outdated(world, tape, node);
+        }
+    }
+
+    /// Records the figures that have changed. Returns false if no change was noted, or if the rate
+    /// limit holds them back.
+    fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) -> bool {
         let name_of = |id| world.hosts.shared_name(id);
         self.figures_limit.run(world.now, is_forced, || {
             let changed = world.hosts.running().filter_map(|(id, _, process)| {
                 let event = figures_event(&process.node, name_of);
                 if_new(self.figures.insert(id, event.clone()), event)
             });
-            tape.keep(world.now, changed)
-        });
+            tape.add_permanent(world.now, changed)
+        })
     }
 
     /// Tells the page that a node's recorded figures are outdated, unless it was told already. The
@@ -155,7 +174,7 @@ impl StateRecorder {
         if self.figures.remove(&node).is_some() {
             self.figures_limit.has_changed = true;
             let event = RecordedEvent::Uncounted { node: world.hosts.shared_name(node) };
-            tape.keep(world.now, [event]);
+            tape.add_permanent(world.now, [event]);
         }
     }
 
@@ -177,7 +196,7 @@ impl StateRecorder {
         };
         if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
             samples.count += 1;
-            tape.keep(world.now, [event]);
+            tape.add_permanent(world.now, [event]);
         }
     }
 
@@ -212,25 +231,22 @@ impl StateRecorder {
             }
             let events =
                 changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view });
-            tape.keep(world.now, events)
+            tape.add_permanent(world.now, events)
         });
     }
-}
 
-impl Recorder {
-    /// Marks the views as changed if the node that has just handled a timer, gossip or an election
-    /// message has a new term, or has found or lost its leader. Nodes report no event for that.
-    pub fn after_agent(&mut self, world: &World) {
-        let Some(id) = self.active_agent.take() else { return };
+    /// Notes that the views have changed if a node has a new term, or has found or lost its leader.
+    /// Nodes report no event for that.
+    pub fn check_view(&mut self, world: &World, id: NodeId) {
         let (Some(agent), Some(host)) = (world.hosts.agent(id), world.hosts.get(id)) else {
             return;
         };
-        let is_recorded = self.state.views.get(&host.name).is_some_and(|view| {
+        let is_recorded = self.views.get(&host.name).is_some_and(|view| {
             view.leader.is_some() == agent.leader().is_some()
                 && view.term == agent.election().term()
         });
         if !is_recorded {
-            self.state.views_limit.has_changed = true;
+            self.views_limit.has_changed = true;
         }
     }
 }

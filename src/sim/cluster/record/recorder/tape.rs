@@ -6,17 +6,18 @@
 //! is one of these:
 //!
 //! - *Typed*: one of the last operations that the user's own commands started.
-//! - In a [`Sample`]. There is one for each kind of group, so that common kinds do not crowd out
-//!   rare ones. The *marked* samples hold the operations of special interest, such as stale reads.
+//! - In a [`Pool`], a random sample of one kind of group. Each kind has its own, so that common
+//!   kinds do not crowd out rare ones. The *marked* pools hold the operations of special interest,
+//!   such as stale reads.
 //! - *Recent*: running, or one of the last operations to end. A group that is only recent is not
-//!   shown. It is kept because a write may turn out to be lost later, and must then join a sample.
+//!   shown. It is kept because a write may turn out to be lost later, and must then join a pool.
 //!
 //! # Sampling
-//! Each group that is offered to a sample draws a random *rank*, and the sample keeps the groups at
-//! or above its `min_rank`. When the sample is full, it raises `min_rank` and drops the groups
+//! Each group that is offered to a pool draws a random *rank*, and the pool keeps the groups at
+//! or above its `min_rank`. When the pool is full, it raises `min_rank` and drops the groups
 //! below, so it stays a uniform sample (adaptive sampling: Wegman; Flajolet 1990).
 //!
-//! Everything shares one byte budget. When it runs out, the unmarked samples shrink first, then the
+//! Everything shares one byte budget. When it runs out, the unmarked pools shrink first, then the
 //! largest marked one. Each keeps a minimum.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -38,7 +39,7 @@ pub(super) struct Tape {
     permanent_bytes: usize,
     /// A hash map, because every message is looked up here, and most are not found.
     groups: HashMap<GroupId, EventGroup, ByToken<0>>,
-    samples: BTreeMap<Sample, SampleState>,
+    pools: BTreeMap<Pool, PoolState>,
     /// The operations that ended last.
     recent: VecDeque<u64>,
     /// The operations that were typed last, in ascending order.
@@ -81,8 +82,8 @@ impl Hash for GroupId {
 #[derive(Debug, Default)]
 struct EventGroup {
     events: Vec<TimedEvent>,
-    sample: Option<(Sample, Rank)>,
-    /// The size of its events, while it is in a sample.
+    admission: Option<Admission>,
+    /// The size of its events, while it is in a pool.
     bytes: usize,
     /// True if the user ran the operation with `explain`.
     is_explained: bool,
@@ -92,19 +93,27 @@ struct EventGroup {
     version: Option<Version>,
 }
 
-/// A group's random priority within a sample. The lowest ranks are dropped first.
+/// A group's random priority within a pool. The lowest ranks are dropped first.
 type Rank = u32;
 
-/// The samples. An operation that qualifies for two goes to the one that is listed later.
+/// A place in a pool. Groups with the same admission leave the pool together. Admissions are
+/// ordered by pool first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Sample {
+pub(super) struct Admission {
+    pool: Pool,
+    rank: Rank,
+}
+
+/// The pools. An operation that qualifies for two goes to the one that is listed later.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Pool {
     /// Gossip and heartbeats.
     Gossip,
     /// Messages of elections, hints, repairs and ring changes.
     Background,
     /// Hints and background messages for the keys of typed operations.
     TypedKeys,
-    /// Any client operation. The samples after this one are marked.
+    /// Any client operation. The pools after this one are marked.
     Operations,
     Failed,
     /// Stale reads.
@@ -115,34 +124,32 @@ pub(super) enum Sample {
     Explained,
 }
 
-impl Sample {
-    /// Returns true for the samples of anomalies, failures and explained operations.
+impl Pool {
+    /// Returns true for the pools of anomalies, failures and explained operations.
     fn is_marked(self) -> bool {
-        self > Sample::Operations
+        self > Pool::Operations
     }
 
-    /// Returns the size above which the sample shrinks.
+    /// Returns the size above which the pool shrinks.
     fn max_bytes(self, is_over_budget: bool) -> usize {
         if is_over_budget {
             return match self {
-                Sample::Gossip | Sample::Background => 5_000,
+                Pool::Gossip | Pool::Background => 5_000,
                 _ => 15_000,
             };
         }
         match self {
-            Sample::Gossip | Sample::Background | Sample::TypedKeys => 55_000,
-            Sample::Operations => 130_000,
-            Sample::Failed
-            | Sample::Stale
-            | Sample::Conflict
-            | Sample::Lost
-            | Sample::Explained => usize::MAX,
+            Pool::Gossip | Pool::Background | Pool::TypedKeys => 55_000,
+            Pool::Operations => 130_000,
+            Pool::Failed | Pool::Stale | Pool::Conflict | Pool::Lost | Pool::Explained => {
+                usize::MAX
+            }
         }
     }
 }
 
 #[derive(Debug, Default)]
-struct SampleState {
+struct PoolState {
     /// The number of ranks drawn so far, whether or not their groups were kept.
     offered: u64,
     bytes: usize,
@@ -153,7 +160,7 @@ struct SampleState {
 impl EventGroup {
     /// Returns true if the group's events appear in the recording.
     fn is_shown(&self) -> bool {
-        self.is_typed || self.sample.is_some()
+        self.is_typed || self.admission.is_some()
     }
 }
 
@@ -166,7 +173,11 @@ impl Tape {
     }
 
     /// Adds events that are never dropped. Returns their size in bytes.
-    pub fn keep(&mut self, at: Time, events: impl IntoIterator<Item = RecordedEvent>) -> usize {
+    pub fn add_permanent(
+        &mut self,
+        at: Time,
+        events: impl IntoIterator<Item = RecordedEvent>,
+    ) -> usize {
         let before = self.permanent_bytes;
         for event in events {
             self.permanent_bytes += json_len(&event);
@@ -178,22 +189,22 @@ impl Tape {
     }
 
     /// Adds an event to a group, if the group is still there.
-    pub fn push(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
+    pub fn add_to_group(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let event = event();
-        // Measuring an event means serializing it. Outside a sample that can wait until `place`.
-        let bytes = if group.sample.is_some() { json_len(&event) } else { 0 };
+        // Measuring an event means serializing it. That can wait until the group joins a pool.
+        let bytes = if group.admission.is_some() { json_len(&event) } else { 0 };
         group.events.push(TimedEvent { virtual_us: at, sequence: self.sequence, event });
         self.sequence += 1;
-        if let Some((sample, _)) = group.sample {
+        if let Some(Admission { pool, .. }) = group.admission {
             group.bytes += bytes;
-            self.grow(sample, bytes);
+            self.grow(pool, bytes);
         }
     }
 
     /// Returns true if a group exists and can hold another message. Groups need a limit, because an
     /// operation with a long timeout may resend its requests any number of times.
-    pub fn has_room(&self, id: GroupId) -> bool {
+    pub fn accepts_message(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
 
@@ -208,10 +219,10 @@ impl Tape {
         self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
     }
 
-    /// Draws the rank of the next candidate for a sample. Returns `None` if the rank is too low to
-    /// be kept. A sample's first candidate gets the highest rank, so it is never dropped.
-    pub fn draw(&mut self, sample: Sample) -> Option<Rank> {
-        let state = self.samples.entry(sample).or_default();
+    /// Asks a pool to take one more candidate, which gets a random rank. Returns `None` if the rank
+    /// is too low. A pool's first candidate gets the highest rank, so it is never dropped.
+    pub fn request_admission(&mut self, pool: Pool) -> Option<Admission> {
+        let state = self.pools.entry(pool).or_default();
         // A hash stands in for a random number. Drawing one from the simulation would make a
         // recorded run differ from an unrecorded one.
         let rank = if state.offered == 0 {
@@ -220,64 +231,64 @@ impl Tape {
             xxh3_64(&state.offered.to_le_bytes()) as Rank
         };
         state.offered += 1;
-        if rank >= state.min_rank { Some(rank) } else { None }
+        if rank >= state.min_rank { Some(Admission { pool, rank }) } else { None }
     }
 
-    /// Offers a group to a sample. If the sample accepts, the group is created as needed.
-    pub fn offer(&mut self, id: GroupId, sample: Sample) {
-        if let Some(rank) = self.draw(sample) {
-            self.place(id, sample, rank);
+    /// Offers a group to a pool. If the pool accepts, the group is created as needed.
+    pub fn offer_to_pool(&mut self, id: GroupId, pool: Pool) {
+        if let Some(admission) = self.request_admission(pool) {
+            self.admit(id, admission);
         }
     }
 
-    /// Puts a group into a sample with a `rank` from [`Tape::draw`]. Does nothing if the group is
-    /// in a sample that is listed later, or already has at least that rank in this one.
-    pub fn place(&mut self, id: GroupId, sample: Sample, rank: Rank) {
+    /// Puts a group into the pool of `admission`. Does nothing if the group is in a pool that is
+    /// listed later, or already has at least that rank in this one.
+    pub fn admit(&mut self, id: GroupId, admission: Admission) {
         let group = self.groups.entry(id).or_default();
-        if group.sample.is_some_and(|current| current >= (sample, rank)) {
+        if group.admission.is_some_and(|current| current >= admission) {
             return;
         }
 
-        // Take the group's bytes out of its old sample, or measure them for the first time.
-        match group.sample.replace((sample, rank)) {
-            Some((old, _)) => self.samples.entry(old).or_default().bytes -= group.bytes,
+        // Take the group's bytes out of its old pool, or measure them for the first time.
+        match group.admission.replace(admission) {
+            Some(old) => self.pools.entry(old.pool).or_default().bytes -= group.bytes,
             None => group.bytes = group.events.iter().map(|timed| json_len(&timed.event)).sum(),
         }
         let bytes = group.bytes;
-        self.grow(sample, bytes);
+        self.grow(admission.pool, bytes);
     }
 
-    fn grow(&mut self, sample: Sample, bytes: usize) {
-        self.samples.entry(sample).or_default().bytes += bytes;
+    fn grow(&mut self, pool: Pool, bytes: usize) {
+        self.pools.entry(pool).or_default().bytes += bytes;
         self.shrink();
     }
 
     /// Drops detail until everything is within its limits, or at its minimum.
     fn shrink(&mut self) {
         loop {
-            let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
+            let sampled: usize = self.pools.values().map(|state| state.bytes).sum();
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
             let is_over_budget = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
 
-            let oversized = self.samples.iter_mut().filter(|(sample, state)| {
+            let oversized = self.pools.iter_mut().filter(|(pool, state)| {
                 let can_shrink = state.min_rank < Rank::MAX;
-                can_shrink && state.bytes > sample.max_bytes(is_over_budget)
+                can_shrink && state.bytes > pool.max_bytes(is_over_budget)
             });
-            // Take the largest unmarked sample, or else the largest marked one.
-            let victim = oversized.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
-            let Some((sample, state)) = victim else { return };
+            // Take the largest unmarked pool, or else the largest marked one.
+            let victim = oversized.max_by_key(|(pool, state)| (!pool.is_marked(), state.bytes));
+            let Some((pool, state)) = victim else { return };
 
-            // Drop an eighth of a marked sample, because small steps use the budget well. Drop half
+            // Drop an eighth of a marked pool, because small steps use the budget well. Drop half
             // of any other, because every step makes `kvsim ui` send its page the events again.
-            let divisor = if sample.is_marked() { 8 } else { 2 };
+            let divisor = if pool.is_marked() { 8 } else { 2 };
             state.min_rank += (Rank::MAX - state.min_rank).div_ceil(divisor);
 
             self.groups.retain(|_, group| {
-                if let Some((group_sample, rank)) = group.sample
-                    && group_sample == *sample
-                    && rank < state.min_rank
+                if let Some(admission) = group.admission
+                    && admission.pool == *pool
+                    && admission.rank < state.min_rank
                 {
-                    group.sample = None;
+                    group.admission = None;
                     state.bytes -= group.bytes;
                 }
                 group.is_shown() || group.is_recent
@@ -286,12 +297,12 @@ impl Tape {
     }
 
     pub fn explain_operation(&mut self, op: u64) {
-        self.offer(GroupId::Operation(op), Sample::Explained);
+        self.offer_to_pool(GroupId::Operation(op), Pool::Explained);
         self.update_group(op, |group| group.is_explained = true);
     }
 
     /// Returns the number of marked operations that the recording counts but does not show: those
-    /// offered to a marked sample, less those that are kept.
+    /// offered to a marked pool, less those that are kept.
     pub fn only_counted(&self) -> u64 {
         let is_shown =
             |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
@@ -311,12 +322,12 @@ impl Tape {
             }
         }
 
-        let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked());
+        let marked = self.pools.iter().filter(|(pool, _)| pool.is_marked());
         let offered: u64 = marked.map(|(_, state)| state.offered).sum();
         offered.saturating_sub(kept)
     }
 
-    /// Creates the group of a new operation, and offers it to the sample of all operations.
+    /// Creates the group of a new operation, and offers it to the pool of all operations.
     pub fn start_operation(&mut self, op: u64, is_typed: bool) {
         let group = EventGroup {
             events: Vec::with_capacity(INITIAL_GROUP_CAPACITY),
@@ -325,7 +336,7 @@ impl Tape {
             ..EventGroup::default()
         };
         self.groups.insert(GroupId::Operation(op), group);
-        self.offer(GroupId::Operation(op), Sample::Operations);
+        self.offer_to_pool(GroupId::Operation(op), Pool::Operations);
         if is_typed && let Some(oldest) = push_bounded(&mut self.typed, op, MAX_TYPED_OPERATIONS) {
             self.update_group(oldest, |group| group.is_typed = false);
         }
@@ -413,7 +424,7 @@ impl io::Write for ByteCounter {
     }
 }
 
-/// The last operations that were typed are all kept; older ones only as samples.
+/// The last operations that were typed are all kept; older ones only in pools.
 const MAX_TYPED_OPERATIONS: usize = 150;
 /// Operations that can still be marked after their end.
 const RECENT_OPERATIONS: usize = 2_048;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use kvsim_core::types::{Duration, KeyWrite, Transaction};
+use kvsim_core::node::ClientOp;
+use kvsim_core::types::{Duration, KeyWrite, Transaction, Version};
 
 use super::*;
 use crate::api::recording::NodeName;
-use crate::api::{ClientsOptions, DiskFault, Load, RequestOptions};
+use crate::api::{ClientsOptions, DiskFault, Error, Load, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 
 /// What the running nodes held before the event with the number `sequence`.

@@ -89,7 +89,7 @@ impl EventKind {
         }
     }
 
-    /// Returns true for the kinds that every operation causes.
+    /// Returns true for the kinds that occur in large numbers.
     pub(super) fn is_routine(self) -> bool {
         matches!(
             self,

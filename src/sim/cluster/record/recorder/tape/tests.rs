@@ -2,14 +2,14 @@ use super::*;
 use crate::api::recording::MarkKind;
 
 /// Records an operation of about 1 KB.
-fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, MarkKind)>) {
+fn operate(tape: &mut Tape, op: u64, marked: Option<(Pool, MarkKind)>) {
     let (id, at) = (GroupId::Operation(op), Time(op * 1_000));
     tape.start_operation(op, false);
-    tape.push(id, at, || RecordedEvent::Command { text: "x".repeat(900) });
+    tape.add_to_group(id, at, || RecordedEvent::Command { text: "x".repeat(900) });
     tape.end_operation(op, None);
-    if let Some((sample, kind)) = marked {
-        tape.offer(id, sample);
-        tape.push(id, at, || RecordedEvent::Mark {
+    if let Some((pool, kind)) = marked {
+        tape.offer_to_pool(id, pool);
+        tape.add_to_group(id, at, || RecordedEvent::Mark {
             kind,
             text: String::new(),
             key: None,
@@ -32,7 +32,7 @@ fn marks(tape: &Tape, wanted: MarkKind) -> u64 {
 fn marked_operations_displace_plain_samples() {
     let mut tape = Tape::default();
     (0..2_880).for_each(|op| {
-        operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, MarkKind::Stale)))
+        operate(&mut tape, op, (op % 4 == 0).then_some((Pool::Stale, MarkKind::Stale)))
     });
     assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (720, 0));
 }
@@ -44,9 +44,11 @@ fn ten_minute_recording_fits_size_limit() {
         let at = Time(ms * 1_000);
         tape.count(at, Activity { ok: 10, ..Activity::default() });
         match (ms % 200, ms % 3_000, ms % 60_000) {
-            (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, MarkKind::Stale))),
-            (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
-            (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, MarkKind::Lost))),
+            (0, ..) => operate(&mut tape, ms, Some((Pool::Stale, MarkKind::Stale))),
+            (_, 1, _) => {
+                _ = tape.add_permanent(at, [RecordedEvent::Command { text: "state".repeat(200) }])
+            }
+            (.., 2) => operate(&mut tape, ms, Some((Pool::Lost, MarkKind::Lost))),
             _ => {}
         }
     }
