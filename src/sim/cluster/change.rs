@@ -108,7 +108,7 @@ impl ChangeLog {
             Ok(started) => started,
             Err(rejection) => {
                 self.send_result(waiter, Err(world.hosts.rejected(rejection)));
-                self.stop_former_members(world, observers);
+                self.clean_up(world, observers);
                 return;
             }
         };
@@ -198,7 +198,7 @@ impl ChangeLog {
             ChangeOrigin::Resumed => {}
         }
 
-        self.stop_former_members(world, observers);
+        self.clean_up(world, observers);
         None
     }
 
@@ -286,9 +286,14 @@ impl ChangeLog {
         self.awaits_durable_topology
     }
 
-    /// Stops the nodes that are out of the ring, unless a change is in progress.
+    /// Stops the nodes that are out of the ring, such as the node of an aborted join.
+    ///
+    /// Does nothing during a change, or while removed nodes are retiring. The leader may finish a
+    /// whole task before those have answered their clients.
     pub(super) fn clean_up(&mut self, world: &mut World, observers: &mut Observers) {
         if self.current().is_none() {
+            // No report is due that could carry the notes. If a node's files cannot be removed, the
+            // next opening of the directory reports them.
             self.stop_former_members(world, observers);
         }
     }

@@ -3,11 +3,12 @@
 
 use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Level};
-use kvsim_core::types::{CacheMode, Duration};
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_core::types::{CacheMode, Duration, KeyChange};
+use kvsim_sim::api::{Backend, KeyAction, KeyRequest};
+use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::assert_sound;
-use super::{assert_filled, at, cluster_of, fill, small};
+use super::{assert_filled, at, cluster_of, cluster_with, fill, small};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -190,4 +191,25 @@ mod long {
     fn join_rebalances_100k_keys() {
         grow(100_000);
     }
+}
+
+/// The leader's periodic repair ends while the removed node still serves clients. The end of that
+/// repair must not stop the node.
+#[test]
+fn removed_node_answers_its_clients_during_a_repair() {
+    let mut test_options = TestOptions::default();
+    test_options.agents.repair_every = Duration::from_millis(100);
+    let mut cluster = cluster_with(4, test_options);
+
+    // Increments of one key run one after the other, so they take much longer than the removal.
+    let via = RequestOptions { via: Some("node4".into()), ..PLAIN };
+    let increment = KeyAction::Change(KeyChange::Increment(1));
+    let request = KeyRequest::new(b"counter", increment, &via).unwrap();
+    let pending: Vec<_> = (0..100).map(|_| cluster.start(request.clone()).unwrap()).collect();
+    cluster.remove_node("node4", false).unwrap();
+
+    for id in pending {
+        cluster.wait_for(id).unwrap();
+    }
+    assert_eq!(cluster.members(), ["node1", "node2", "node3"]);
 }
