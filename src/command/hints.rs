@@ -117,6 +117,9 @@ impl<'a> Hints<'a> {
                  the cause"
                     .to_owned()
             }
+            Error::CorruptTransaction => {
+                "overwrite the key, without a condition or a transaction".to_owned()
+            }
             Error::NotANumber { .. } => "set it to an integer, or choose another key".to_owned(),
             Error::Overflow { .. } => "set it to another number first".to_owned(),
             Error::ConditionFailed { .. } => {

@@ -201,6 +201,8 @@ pub enum Error {
     EmptyPath,
     /// E401: a join request has an address that no node can listen on.
     NoNodeAddress,
+    /// E101: a key has the intent of a transaction whose record cannot be decoded.
+    CorruptTransaction,
     /// The storage layer failed. The inner error supplies the code.
     Storage(StorageError),
 }
@@ -282,6 +284,7 @@ impl Error {
             | Error::NoNodeAddress => ErrorCode::Usage,
             Error::External(diagnostic) => diagnostic.code.unwrap_or(ErrorCode::Unknown),
             Error::Outage(outage) => outage.code(),
+            Error::CorruptTransaction => ErrorCode::Damaged,
             Error::Storage(error) => error.code(),
         }
     }

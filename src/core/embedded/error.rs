@@ -223,6 +223,7 @@ fn hint(error: &ClusterError) -> String {
         ClusterError::Limit(LimitError::Transaction { .. }) => "split it into smaller transactions",
         ClusterError::Limit(_) => "choose another name",
         ClusterError::NodeExists { .. } => "choose a name that differs in more than case",
+        ClusterError::CorruptTransaction => "overwrite the key with set()",
         ClusterError::NotANumber { .. } => "set it to an integer, or choose another key",
         ClusterError::Overflow { .. } => "set it to another number first",
         ClusterError::NoQuorum { missing, .. } if missing.is_empty() => {

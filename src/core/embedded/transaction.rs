@@ -470,3 +470,28 @@ fn put_result(op: FinishedOp) -> Result<(), Failure> {
         failed => Err(Box::new(failed)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Intent, IntentChange};
+
+    #[test]
+    fn corrupt_record_blocks_a_key_until_it_is_set() {
+        let store = KeyValueStore::builder().build().unwrap();
+        store.add_server("node1").unwrap();
+        let inner = store.enter("test").unwrap();
+        let transaction = TransactionId::new(inner.driver.clock().version(), Token(1));
+        let corrupt = KeyStep::Put { value: Some([7].as_slice().into()), expires: None };
+        let intent = Intent { transaction, value: Some(b"new".as_slice().into()), expires: None };
+        inner.run_steps(&[
+            (Key::record(transaction), corrupt),
+            (Key::new("a").unwrap(), KeyStep::Intent(IntentChange::Place(intent))),
+        ]);
+
+        assert_eq!(store.get("a").unwrap_err().code(), "KV-E101");
+
+        store.set("a", "1").unwrap();
+        assert_eq!(store.get("a").unwrap().as_deref(), Some(b"1".as_slice()));
+    }
+}

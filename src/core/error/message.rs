@@ -30,6 +30,9 @@ pub(super) fn describe(error: &Error) -> String {
         ),
 
         // Requests.
+        Error::CorruptTransaction => {
+            "a key is blocked by a transaction whose record is corrupt".to_owned()
+        }
         Error::NotANumber { key } => format!("the value of '{key}' is not a 64-bit integer"),
         Error::Overflow { key, number, by } => {
             format!("'{key}' is {number}, and adding {by} would overflow a 64-bit integer")

@@ -63,6 +63,7 @@ pub fn error(
         Err(Unavailable::TooFewAlive(need)) => {
             too_few_alive(need.need, need.replicas.as_slice(), kind, coordinator, facts)
         }
+        Err(Unavailable::CorruptRecord) => Error::CorruptTransaction,
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
             unreachable!("the operation has succeeded")
         }

@@ -269,6 +269,8 @@ pub enum Unavailable {
     NoPlan(NoPlan),
     /// The coordinator believes that too few replicas of this set are alive to form a quorum.
     TooFewAlive(Need),
+    /// The operation would resolve a transaction's intent, but the transaction's record is corrupt.
+    CorruptRecord,
 }
 
 impl From<NoPlan> for Unavailable {

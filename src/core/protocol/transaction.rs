@@ -569,8 +569,10 @@ impl Coordinator {
             // A record that is missing or committed is final.
             let started = self.context.clocks().now;
             let entry = self.context.run_one(Phase::ReadRecord, &key, KeyStep::Get).await?.entry;
-            let Some(record) = entry.value.as_deref().and_then(Record::decode) else {
-                return Ok(Record::default());
+            let Some(bytes) = &entry.value else { return Ok(Record::default()) };
+            let Some(record) = Record::decode(bytes) else {
+                // It may have committed, so guessing could apply only some of its writes.
+                return Err(StepFailure::corrupt_record(key));
             };
             if record.is_committed {
                 return Ok(record);

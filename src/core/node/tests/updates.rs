@@ -259,6 +259,27 @@ fn get_aborts_a_pending_transaction() {
 }
 
 #[test]
+fn corrupt_record_blocks_a_key_until_it_is_put() {
+    let mut net = Net::new(1, 1);
+    let transaction = TransactionId::new(at(20), apple().token());
+    let key = Key::record(transaction);
+    let corrupt = entry("corrupt", 20);
+    net.ask(1, |epoch| Request::Put { epoch, key, entry: corrupt, origin: Origin::Client })
+        .unwrap();
+    let intent = Intent { transaction, value: entry("new", 30).value, expires: None };
+    let lineage = Some(Lineage::new(at(10)).with_intent(Some(intent)));
+    net.store(1, Entry { lineage, ..entry("old", 30) }, Origin::Accept).unwrap();
+
+    // Several sweeps find the transaction, and leave it alone.
+    net.advance(Duration::from_secs(40));
+    let held = net.node(1).replica().store().peek(&apple()).unwrap().unwrap();
+    assert!(held.intent().is_some(), "{held:?}");
+
+    assert!(net.put(1, "apple", "1", Level::Quorum));
+    assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("1"));
+}
+
+#[test]
 fn large_entry_slows_the_retries() {
     let prepares = |bytes: usize| {
         let mut net = Net::new(3, 1);

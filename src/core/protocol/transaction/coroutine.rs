@@ -144,6 +144,11 @@ impl StepFailure {
         Box::new(StepFailure { key, outcome: Ok(Outcome::Contended { may_have_written: false }) })
     }
 
+    /// Returns the failure for the transaction record under `key`, which cannot be decoded.
+    pub(super) fn corrupt_record(key: Key) -> Box<StepFailure> {
+        Box::new(StepFailure { key, outcome: Err(Unavailable::CorruptRecord) })
+    }
+
     /// Returns `true` if a step that writes may still take effect.
     pub(crate) fn may_have_written(&self) -> bool {
         matches!(

@@ -385,3 +385,21 @@ fn record_key_names_its_transaction() {
 }
 
 const PRIORITIES: u64 = 1 << 40;
+
+/// The transaction may have committed. If it counted as aborted, some of its writes would be lost.
+#[test]
+fn corrupt_record_decides_nothing() {
+    let mut keys = Keys::default();
+    let transaction = TransactionId::new(keys.tick().version, Token(1));
+    let truncated = KeyStep::Put { value: Some([1, 5].as_slice().into()), expires: None };
+    keys.run(&Key::record(transaction), &truncated);
+    let intent = Intent { transaction, value: put("new").value, expires: None };
+    keys.run(&key("a"), &KeyStep::Intent(IntentChange::Place(intent.clone())));
+    let read = Transaction { reads: vec![key("a")], ..Transaction::default() };
+
+    let (conclusion, _) = keys.commit(read);
+    assert!(matches!(conclusion, Err(TransactionError::Failed(_))), "{conclusion:?}");
+
+    keys.run_alone(Procedure::sweep(keys.unfinished(), WINDOW)).0.unwrap_err();
+    assert_eq!(keys.entries[&key("a")].intent(), Some(&intent));
+}
