@@ -31,7 +31,9 @@ use self::shared::{
 use crate::benchmark;
 use crate::command::capacity_flags::HedgeFlag;
 use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
-use crate::command::{FileAccess, escape, grammar, parse, script_header, split, topics, units};
+use crate::command::{
+    FileAccess, escape, grammar, parse, paths, script_header, split, topics, units,
+};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
@@ -89,6 +91,7 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     // The `# with:` line of a script supplies the flags that the command line lacks.
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
         &cli.action
+        && !paths::is_stream(file)
     {
         let access = FileAccess::for_script(Some(file), cli.shared.trust.value);
         let header = script_header::from_file(file, &access).map_err(invalid)?;
@@ -492,6 +495,7 @@ impl Cli {
     /// Rejects conflicting flag values.
     fn check_values(&self) -> Result<(), String> {
         self.check_connection()?;
+        self.check_standard_input()?;
 
         let SharedFlags { storage, cluster, engines, save, .. } = &self.shared;
         if !engines.set.is_empty() && !engines.has_one_real_engine() {
@@ -531,6 +535,24 @@ impl Cli {
             return Err("`--recover` requires `--data-dir`".into());
         }
         Ok(())
+    }
+
+    /// Rejects `-` as a script, except in a plain `kvsim run`.
+    fn check_standard_input(&self) -> Result<(), String> {
+        let reader = match &self.action {
+            Some(CliCommand::Run { file, demo: true, .. }) if paths::is_stream(file) => "--demo",
+            Some(CliCommand::Ui { script: Some(file), .. }) if paths::is_stream(file) => "ui",
+            Some(CliCommand::Lesson { name: Some(name), .. })
+                if paths::is_stream(name.as_ref()) =>
+            {
+                "lesson"
+            }
+            Some(CliCommand::Lesson { answer: Some(file), .. }) if paths::is_stream(file) => {
+                "--answer"
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("`{reader}` cannot read standard input\n  tip: give a file instead of `-`"))
     }
 
     /// Checks `--connect` and the flags that depend on it.
@@ -585,7 +607,7 @@ impl Cli {
             return true;
         }
         let Some(CliCommand::Run { file, .. }) = &self.action else { return false };
-        if file.exists() { file.is_file() } else { file != "-" }
+        !paths::is_stream(file) && (file.is_file() || !file.exists())
     }
 
     /// Checks the flags of `kvsim benchmark`.

@@ -13,7 +13,7 @@ use super::{Cli, CliCommand, command, help};
 use crate::benchmark;
 use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
-use crate::command::{CommandError, escape};
+use crate::command::{CommandError, escape, paths};
 use crate::engine::EngineUrl;
 use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
@@ -51,7 +51,7 @@ fn run_subcommand(
             repl::demo(None, !no_pause, &options(LineSource::File(file)))?
         }
         CliCommand::Run { file, .. } => {
-            let is_stdin = file.as_os_str() == "-";
+            let is_stdin = paths::is_stream(&file);
             let input = if is_stdin { LineSource::Piped } else { LineSource::File(file) };
             run_session(shared, &options(input))?
         }

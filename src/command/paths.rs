@@ -2,8 +2,8 @@
 
 use std::path::{self, Path, PathBuf};
 
-/// Returns true for `-`: standard input for `load`, and standard output for `dump`. Other commands
-/// refuse it.
+/// Returns true for `-`: standard input for `load` and `kvsim run`, and standard output for `dump`.
+/// Other commands refuse it.
 pub(crate) fn is_stream(path: &Path) -> bool {
     path.as_os_str() == "-"
 }

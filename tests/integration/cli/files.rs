@@ -358,13 +358,17 @@ fn dump_can_be_piped_into_load() {
 #[test]
 fn dash_is_refused_where_it_cannot_work() {
     let home = Home::new();
-    let runs: [(&[&str], &str, &str); 6] = [
+    let runs: [(&[&str], &str, &str); 10] = [
         (&["--format", "json", "-c", "dump -"], "", "omit `--format json`"),
         (&["run", "-", "--trust"], "load -\na\t1", "pipe the data into"),
         (&["--engine", "sim,sim", "-c", "load -"], "a\t1", "pipe the data into"),
         (&["run", SCRIPT], "load -", "may not read standard input"),
         (&["--data-dir", "-", "-c", "count"], "", "expected a name"),
         (&["--save", "-", "-c", "count"], "", "expected a name"),
+        (&["run", "-", "--demo"], "", "`--demo` cannot read standard input"),
+        (&["ui", "-", "--no-open"], "", "`ui` cannot read standard input"),
+        (&["lesson", "-"], "", "`lesson` cannot read standard input"),
+        (&["lesson", "1", "--answer", "-"], "", "`--answer` cannot read standard input"),
     ];
     for (arguments, script, refusal) in runs {
         let output = home.run(arguments, script);
@@ -374,6 +378,18 @@ fn dash_is_refused_where_it_cannot_work() {
     let others = "save -; source -; lesson -; latency file:-";
     assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 4);
     assert!(!home.path("work/-").exists());
+}
+
+#[test]
+fn piped_script_ignores_a_file_named_dash() {
+    let home = Home::new();
+    fs::write(home.path("work/-"), "# with: --nodes 7\n").unwrap();
+
+    let output = home.run(&["run", "-"], "count");
+    assert!(output.contains("Simulating 3 nodes"), "{output}");
+
+    let output = home.run(&["run", "-", "--engine", "sim,sim"], "count");
+    assert!(output.contains("a script that can be read again"), "{output}");
 }
 
 #[test]
