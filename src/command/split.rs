@@ -33,10 +33,13 @@ pub struct Word {
 }
 
 impl Word {
-    /// Returns the word with the quotes that it needs to be typed again. A flag stays a flag. A
-    /// prompt such as `kvsim>` gets no quotes, so as a first word it would be skipped.
+    /// Returns the word with the quotes that it needs to be typed again. A flag stays a flag.
     pub(crate) fn as_typed(&self) -> Cow<'_, str> {
         if self.quoted {
+            // Without quotes, a prompt such as `kvsim>` would be skipped as a first word.
+            if PROMPTS.contains(&self.bytes.as_slice()) {
+                return escape::quoted(&self.bytes).into();
+            }
             return escape::word(&self.bytes).into();
         }
         // Quote only the value of `--flag=value`, because a quoted word is never a flag.

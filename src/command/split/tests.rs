@@ -69,6 +69,15 @@ fn flag_with_quoted_value_stays_flag() {
     assert!(first_word(r#""--if=a b""#).quoted);
 }
 
+/// Without its quotes the word would be skipped, and the rest of the line would read as a command.
+#[test]
+fn quoted_prompt_keeps_its_quotes() {
+    for line in [r#""kvsim>" del a"#, r#""lesson>" del a"#, r#"">" del a"#] {
+        let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+        assert_eq!(joined(&statement.words), line);
+    }
+}
+
 #[test]
 fn comments_begin_at_word_start() {
     assert_eq!(cut("# put a 1"), "");
