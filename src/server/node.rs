@@ -44,7 +44,7 @@ use self::event_loop::{NodeExit, NodeLoop};
 use self::handle::NodeHandle;
 use super::catch_termination;
 use super::http::{HttpLimits, HttpServer};
-use crate::engine::live::is_node_address;
+use crate::engine::live::{is_node_address, parse_peer};
 
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -58,21 +58,13 @@ pub struct NodeFlags {
     pub id: Option<String>,
 
     /// A node of the cluster to join. Without it, a new directory starts a new cluster
-    #[arg(long, value_name = "HOST:PORT", value_parser = parse_join_address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub join: Option<String>,
 
     /// The address at which the others reach this node, if a proxy is in front of it [default:
     /// 127.0.0.1:PORT]
-    #[arg(long, value_name = "127.0.0.1:PORT", value_parser = parse_advertised_address)]
+    #[arg(long, value_name = "127.0.0.1:PORT", value_parser = parse_address)]
     pub advertise: Option<String>,
-}
-
-fn parse_advertised_address(text: &str) -> Result<String, &'static str> {
-    if is_node_address(text) {
-        Ok(text.to_owned())
-    } else {
-        Err("expected 127.0.0.1:PORT, because nodes use no other address")
-    }
 }
 
 fn parse_name(text: &str) -> Result<String, String> {
@@ -80,16 +72,13 @@ fn parse_name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Parses a loopback `HOST:PORT`.
-fn parse_join_address(text: &str) -> Result<String, &'static str> {
-    let malformed = "expected HOST:PORT, such as 127.0.0.1:8081";
-    let (host, port) = text.rsplit_once(':').ok_or(malformed)?;
-    let port: u16 = port.parse().map_err(|_| malformed)?;
-
-    if port == 0 || !matches!(host, "127.0.0.1" | "localhost" | "[::1]") {
-        return Err("nodes listen on localhost only, so use 127.0.0.1:PORT");
+/// Parses the `HOST:PORT` of a node, and returns it as `127.0.0.1:PORT`.
+fn parse_address(text: &str) -> Result<String, &'static str> {
+    let address = parse_peer(text)?.address;
+    if !is_node_address(&address) {
+        return Err("nodes listen on 127.0.0.1 only, so use 127.0.0.1:PORT");
     }
-    Ok(text.to_owned())
+    Ok(address)
 }
 
 /// The settings of a node.
@@ -277,9 +266,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn invalid_port_is_named_as_the_problem() {
+        for address in ["127.0.0.1:0", "127.0.0.1:70000", "127.0.0.1:http"] {
+            let expected = Err("the port must be a number from 1 to 65535");
+            assert_eq!(parse_address(address), expected, "{address}");
+        }
+    }
+
+    #[test]
     fn join_address_must_be_local() {
-        assert_eq!(parse_join_address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
-        assert_eq!(parse_join_address("localhost:1").unwrap(), "localhost:1");
+        assert_eq!(parse_address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
+        assert_eq!(parse_address("localhost:1").unwrap(), "127.0.0.1:1");
         for wrong in [
             "",
             "8081",
@@ -288,8 +285,9 @@ mod tests {
             "127.0.0.1:70000",
             "10.0.0.1:8081",
             "example.org:80",
+            "[::1]:8081",
         ] {
-            assert!(parse_join_address(wrong).is_err(), "{wrong}");
+            assert!(parse_address(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -323,7 +323,7 @@ fn startup_errors_report_their_codes() {
 
     let free = world::free_port();
     let outside = world.refused(free, &["--join", "0.0.0.0:80"]);
-    assert!(outside.contains("nodes listen on localhost only"), "{outside}");
+    assert!(outside.contains("nodes listen on 127.0.0.1 only"), "{outside}");
     let itself = world.refused(free, &["--join", &format!("127.0.0.1:{free}")]);
     assert!(itself.contains("KV-E145"), "{itself}");
     let nobody = world.refused(free, &["--join", &format!("127.0.0.1:{}", world::free_port())]);

@@ -1,6 +1,7 @@
 //! The command-line flags of `kvsim client`.
 
 use std::net::{IpAddr, Ipv6Addr};
+use std::num::NonZeroU16;
 
 use super::NodeAddr;
 
@@ -40,10 +41,10 @@ pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
     const EXPECTED: &str = "expected HOST:PORT, such as 127.0.0.1:8081";
     // Split at the last colon, because IPv6 addresses contain colons.
     let (host, port) = text.rsplit_once(':').ok_or(EXPECTED)?;
-    let port: u16 = port.parse().map_err(|_| EXPECTED)?;
-    if !is_host(host) || port == 0 {
+    if !is_host(host) {
         return Err(EXPECTED);
     }
+    let port: NonZeroU16 = port.parse().map_err(|_| "the port must be a number from 1 to 65535")?;
 
     // Two spellings of one address must be equal, or a duplicate peer would go unnoticed.
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
