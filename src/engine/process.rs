@@ -75,8 +75,9 @@ impl Processes {
     pub fn is_running(&mut self, name: &str) -> bool {
         let is_running =
             self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
-        if !is_running && self.children.remove(name).is_some() {
-            self.update_watchdog();
+        if !is_running {
+            // Its forks may still run, and write to its files.
+            self.kill(name);
         }
         is_running
     }
@@ -180,6 +181,25 @@ const LOG: &str = "output.log";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Valkey forks to write a snapshot, and the fork can outlive a server that crashes.
+    #[cfg(unix)]
+    #[test]
+    fn exited_node_leaves_no_fork_behind() {
+        let mut processes = Processes::new().unwrap();
+        let mut node = Command::new("/bin/sh");
+        node.args(["-c", "(sleep 60; echo survived) &"]).stdout(Stdio::piped());
+        let mut child = spawn_group(&mut node).unwrap();
+        let output = child.stdout.take().unwrap();
+        processes.children.insert("node1".to_owned(), child);
+
+        while processes.is_running("node1") {
+            std::thread::yield_now();
+        }
+
+        // The pipe closes when the fork ends.
+        assert_eq!(io::read_to_string(output).unwrap(), "");
+    }
 
     #[test]
     fn stack_trace_does_not_hide_the_cause() {
