@@ -18,6 +18,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kvsim_core::types::{Duration, Level, Levels, Time, Version};
 use kvsim_sim::api::fields::{Hex, NamedBytes};
+use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault,
     FaultReport, MessageEnd, MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic,
@@ -546,7 +547,7 @@ fn repair(
     RepairReport { pairs, left_out, compared, took, .. }: &RepairReport,
     base: TimeBase,
 ) -> Value {
-    let repaired: u64 = pairs.iter().map(|pair| pair.keys).sum();
+    let repaired = saturating_sum(pairs.iter().map(|pair| pair.keys));
     let groups = match base {
         TimeBase::Virtual => optional("groups", compared.groups),
         TimeBase::Wall => Value::Null,

@@ -1,6 +1,7 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
 use kvsim_core::ring::Zone;
+use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport,
     stage_name,
@@ -74,8 +75,9 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     }
     out.line(&totals);
 
-    let hits: u64 = stats.nodes.iter().map(|node| node.cache_hits).sum();
-    let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
+    let hits = saturating_sum(stats.nodes.iter().map(|node| node.cache_hits));
+    let misses = saturating_sum(stats.nodes.iter().map(|node| node.cache_misses));
+    let reads = hits.saturating_add(misses);
     if reads > 0 {
         out.line(&format!(
             "The cache hit rate is {} ({} of {}).",

@@ -5,6 +5,7 @@
 
 use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::types::prose::list;
+use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan,
 };
@@ -70,7 +71,7 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
 /// Shows what a repair has copied, dropped and purged, and the nodes that it has skipped.
 pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     let RepairStats { digests, tombstones, dropped, .. } = report.compared;
-    let versions_sent = report.pairs.iter().map(|pair| pair.keys).sum();
+    let versions_sent = saturating_sum(report.pairs.iter().map(|pair| pair.keys));
     match versions_sent {
         0 if dropped > 0 => out.lead("The replicas are equal again."),
         0 if report.left_out.is_empty() => {
@@ -152,8 +153,8 @@ fn transfers(out: &mut TextWriter, pairs: &[PairReport], noun: &str) {
         out.line(&format!("  {from} -> {to}: {}", amount(*keys, *bytes)));
     }
     if !others.is_empty() {
-        let keys = others.iter().map(|pair| pair.keys).sum();
-        let size = others.iter().map(|pair| pair.bytes).sum();
+        let keys = saturating_sum(others.iter().map(|pair| pair.keys));
+        let size = saturating_sum(others.iter().map(|pair| pair.bytes));
         out.line(&format!("  {} more transfers: {}", others.len(), amount(keys, size)));
     }
 }

@@ -70,7 +70,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     }
 
     let key_counts: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
-    let copies = if key_counts.is_empty() { None } else { Some(key_counts.iter().sum::<u64>()) };
+    let copies = key_counts.iter().copied().reduce(u64::saturating_add);
     let headline = match copies {
         Some(copies) => {
             format!("{} on {}.", counted(copies, "copy"), plural(key_counts.len(), "node"))

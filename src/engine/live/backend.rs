@@ -79,11 +79,11 @@ impl Inspection for LiveClient {
 
         let mut total = OperationCounts::default();
         for NodeCounters { operations, .. } in &counters {
-            total.issued += operations.issued;
-            total.ok += operations.ok;
-            total.failed += operations.failed;
-            total.indeterminate += operations.indeterminate;
-            total.in_flight += operations.in_flight;
+            total.issued = total.issued.saturating_add(operations.issued);
+            total.ok = total.ok.saturating_add(operations.ok);
+            total.failed = total.failed.saturating_add(operations.failed);
+            total.indeterminate = total.indeterminate.saturating_add(operations.indeterminate);
+            total.in_flight = total.in_flight.saturating_add(operations.in_flight);
         }
         Ok(StatsReport::new(reports.into_iter(), &stored, &self.routing.ring, total))
     }

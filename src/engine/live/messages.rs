@@ -16,6 +16,7 @@ use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Epoch, Key, NodeId, Value};
+use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, OperationMetrics,
     PairReport,
@@ -80,8 +81,7 @@ impl StatusPage {
     pub(crate) fn operation_counts(&self) -> OperationCounts {
         let EndedOperations { ok, failed, indeterminate } = self.operations;
         let in_flight = self.in_flight;
-        let issued =
-            [ok, failed, indeterminate, in_flight].into_iter().fold(0, u64::saturating_add);
+        let issued = saturating_sum([ok, failed, indeterminate, in_flight]);
         OperationCounts { issued, ok, failed, indeterminate, in_flight }
     }
 }

@@ -660,3 +660,28 @@ fn client_that_gives_up_closes_its_connection() {
         node.join().unwrap().expect("the connection ends");
     }
 }
+
+#[test]
+fn huge_operation_counts_saturate() {
+    let ((a, a_address), (b, b_address)) = (Fake::listen(), Fake::listen());
+    let mut status = status();
+    status["operations"] = json!({ "ok": u64::MAX, "failed": u64::MAX, "indeterminate": u64::MAX });
+    status["in_flight"] = json!(u64::MAX);
+    for listener in [a, b] {
+        let ring = ring(3, &[("a", &a_address), ("b", &b_address)]);
+        let status = status.to_string();
+        let respond = move |request: &str, _: &[u8]| {
+            let page = match request {
+                "GET /ring" => &ring,
+                "GET /status" => &status,
+                _ => r#"{"keys": [], "next": null}"#,
+            };
+            Some((200, String::new(), page.to_owned()))
+        };
+        Fake::serve(listener, Box::new(respond));
+    }
+
+    let stats = client(&[&a_address, &b_address]).stats_report().unwrap();
+
+    assert_eq!(stats.operations.ok, u64::MAX);
+}

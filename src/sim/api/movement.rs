@@ -31,7 +31,9 @@ use kvsim_core::types::{
 };
 
 use super::fair_share::fair_shares_of_members;
-use super::summary::{ALL_REPLICAS, NodeLoad, balance, copies_by_node, primary_shares};
+use super::summary::{
+    ALL_REPLICAS, NodeLoad, balance, copies_by_node, primary_shares, saturating_sum,
+};
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
     RingChangeReport, RingPlan, StoredKeys,
@@ -331,7 +333,7 @@ fn counted(count: usize, one: &str, many: &str) -> String {
 }
 
 fn total_copies(pairs: &[PairReport]) -> u64 {
-    pairs.iter().map(|pair| pair.keys).sum()
+    saturating_sum(pairs.iter().map(|pair| pair.keys))
 }
 
 /// Names the keys that a forced removal of nodes has lost, if there are any.

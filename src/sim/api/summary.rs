@@ -218,6 +218,12 @@ impl Placement {
     }
 }
 
+/// Adds up counts that nodes have reported. The sum saturates, because a faulty node may report any
+/// number.
+pub fn saturating_sum(counts: impl IntoIterator<Item = u64>) -> u64 {
+    counts.into_iter().fold(0, u64::saturating_add)
+}
+
 /// Returns a note that names the nodes which are down, followed by the text for `one` or for
 /// `several` of them.
 pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {

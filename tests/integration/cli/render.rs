@@ -6,7 +6,7 @@ use kvsim::command::grammar::{HelpSubject, SPECS};
 use kvsim::command::render::TextStyle;
 use kvsim::command::render::json::render as render_json;
 use kvsim::command::render::text::render as render_text;
-use kvsim::command::response::{KeyResult, LoadReport, PutResponse};
+use kvsim::command::response::{KeyResult, LoadReport, PutResponse, StoreResponse};
 use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement,
     ReadReport, RepairReport, RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
@@ -20,7 +20,8 @@ use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
     AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport,
     LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport,
-    NodeState, OperationCounts, StatsReport, StatusReport, VoterReport,
+    NodeState, OperationCounts, ServerReport, ServersReport, StatsReport, StatusReport,
+    VoterReport,
 };
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
@@ -662,5 +663,47 @@ fn json_lines_start_with_command_and_ok() {
             "{line}"
         );
         serde_json::from_str::<serde_json::Value>(&line).expect("JSON");
+    }
+}
+
+/// A faulty node may report any number.
+#[test]
+fn totals_of_huge_counts_saturate() {
+    let mut stats = stats();
+    for node in &mut stats.nodes {
+        node.cache_hits = u64::MAX;
+        node.cache_misses = u64::MAX;
+    }
+
+    let pair = PairReport { keys: u64::MAX, bytes: u64::MAX, ..ring_change().pairs[0].clone() };
+    let repair = RepairReport {
+        pairs: vec![pair; 50],
+        left_out: Vec::new(),
+        compared: RepairStats::default(),
+        took: Duration::SECOND.into(),
+    };
+
+    let server = ServerReport {
+        name: "node1".to_owned(),
+        address: "127.0.0.1:1".to_owned(),
+        state: NodeState::Up,
+        role: None,
+        keys: Some(u64::MAX),
+        bytes: Some(u64::MAX),
+    };
+    let servers =
+        ServersReport { store: "etcd".to_owned(), size_name: "size", nodes: vec![server; 2] };
+
+    let max = "18,446,744,073,709,551,615";
+    for (command, response, total) in [
+        ("stats", Response::Stats(stats), format!("{max} lookups")),
+        ("stats", Response::Store(StoreResponse::Stats(servers)), format!("{max} copies")),
+        ("repair", Response::Admin(AdminResult::Repaired(repair)), format!("Repaired {max}")),
+    ] {
+        let text = String::from_utf8(render_text(&response, PIPE)).expect("text");
+        assert!(text.contains(&total), "{text}");
+
+        let json = String::from_utf8(render_json(command, &response)).expect("text");
+        assert!(json.contains(&u64::MAX.to_string()), "{json}");
     }
 }
