@@ -12,7 +12,7 @@
 //! - `GET /updates`: the present state for that page, as one server-sent event.
 //! - `POST /layer`: one SVG layer of that page's ring; the request body names the layer.
 //! - `GET /healthz`: 200 `ok`, or 503.
-//! - `GET /metrics`: 200, for Prometheus.
+//! - `GET /metrics`: 200, for Prometheus; 503 if the node is overloaded.
 //! - `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true`: 200 with JSON.
 //! - `GET /keys?after=KEY&limit=N`: 200 with JSON: a page of the keys that this node stores.
 //! - `POST /repair`: 200 with a JSON report; 503 with the report and an error, if the repair has

@@ -36,7 +36,7 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
     fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
 
     /// Returns the metrics in the Prometheus text format.
-    fn metrics(&self) -> impl Future<Output = String> + Send;
+    fn metrics(&self) -> impl Future<Output = Result<String, Error>> + Send;
 
     /// Returns the reason why clients cannot be served, if there is one.
     fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;

@@ -285,8 +285,8 @@ async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
 
 async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    let mut text = app.service.metrics().await;
-    if !text.is_empty() && !text.ends_with('\n') {
+    let mut text = app.service.metrics().await?;
+    if !text.ends_with('\n') {
         text.push('\n');
     }
     text.push_str(&app.counters.text());

@@ -278,6 +278,14 @@ fn key_is_percent_decoded_path_suffix() {
 }
 
 #[test]
+fn metrics_of_an_overloaded_node_fail() {
+    let server = server();
+    server.fake.is_overloaded.send_replace(true);
+
+    assert_eq!(server.ask("GET", "/metrics", "").status, 503);
+}
+
+#[test]
 fn serves_status_health_and_metrics() {
     let server = server();
     for (path, page) in [

@@ -173,8 +173,8 @@ impl Service for NodeHandle {
         self.inspect(NodeLoop::snapshot).await
     }
 
-    async fn metrics(&self) -> String {
-        self.inspect(NodeLoop::metrics).await.unwrap_or_default()
+    async fn metrics(&self) -> Result<String, Error> {
+        self.inspect(NodeLoop::metrics).await
     }
 
     async fn health(&self) -> Result<(), Error> {

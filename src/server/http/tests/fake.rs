@@ -28,6 +28,7 @@ pub(super) struct Fake {
     /// What it was asked, one line each.
     pub(super) calls: Arc<Mutex<Vec<String>>>,
     pub(super) ready: Arc<watch::Sender<bool>>,
+    pub(super) is_overloaded: Arc<watch::Sender<bool>>,
     /// A read of the key `wait` is answered when this is true.
     pub(super) open: Arc<watch::Sender<bool>>,
 }
@@ -38,6 +39,7 @@ impl Fake {
             held: Arc::default(),
             calls: Arc::default(),
             ready: Arc::new(watch::Sender::new(true)),
+            is_overloaded: Arc::new(watch::Sender::new(false)),
             open: Arc::new(watch::Sender::new(false)),
         }
     }
@@ -169,8 +171,11 @@ impl Service for Fake {
         Ok(Recording::default())
     }
 
-    async fn metrics(&self) -> String {
-        "kvsim_fake 1".to_owned()
+    async fn metrics(&self) -> Result<String, Error> {
+        if *self.is_overloaded.borrow() {
+            return Err(Error::NotServing { why: "it is overloaded" });
+        }
+        Ok("kvsim_fake 1".to_owned())
     }
 
     async fn health(&self) -> Result<(), Error> {
