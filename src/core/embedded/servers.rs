@@ -542,7 +542,7 @@ fn check_joiner(name: &str, weight: f64) -> Result<(), ClusterError> {
         return Ok(());
     }
     Err(ClusterError::Setting {
-        setting: "weight times tokens",
+        setting: "weight times vnodes",
         given: 0,
         least: 1,
         most: MAX_VNODES.into(),

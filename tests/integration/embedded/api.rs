@@ -358,11 +358,9 @@ fn join_moves_keys_only_to_new_server() {
 fn invalid_weight_is_refused() {
     let store = KeyValueStore::new();
     for weight in [f64::NAN, 0.0, -1.0, f64::NEG_INFINITY] {
-        assert_eq!(
-            store.add_weighted_server("node1", weight).unwrap_err().code(),
-            "KV-E401",
-            "{weight}"
-        );
+        let error = store.add_weighted_server("node1", weight).unwrap_err();
+        assert_eq!(error.code(), "KV-E401", "{weight}");
+        assert!(error.to_string().contains("weight times vnodes"), "{error}");
     }
     assert_eq!(store.server_count(), 0);
 }
