@@ -225,6 +225,5 @@ impl LiveState {
 
 /// Returns JSON that is safe to print.
 pub fn json(data: &impl Serialize) -> String {
-    // Serialization fails only for a map whose keys are not strings, and there is none.
-    escape::json(&serde_json::to_string(data).unwrap_or_default())
+    escape::json(&serde_json::to_string(data).expect("all map keys are strings"))
 }

@@ -78,8 +78,8 @@ pub(crate) fn failure(
 
 /// Serializes `value` as one line that is safe for terminals, with its line end.
 pub fn line(value: &impl Serialize) -> Vec<u8> {
-    // Serializing to memory fails only for a map whose keys are not text.
-    (escape::json(&serde_json::to_string(value).unwrap_or_default()) + "\n").into_bytes()
+    let json = serde_json::to_string(value).expect("all map keys are strings");
+    (escape::json(&json) + "\n").into_bytes()
 }
 
 /// Returns the JSON of `value`'s `Serialize` implementation.

@@ -496,8 +496,7 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadField> {
 
 /// Converts a message to a JSON value.
 pub(crate) fn encode(message: &impl Serialize) -> serde_json::Value {
-    // Only a map whose keys are not text could fail, and no message has one.
-    serde_json::to_value(message).unwrap_or_default()
+    serde_json::to_value(message).expect("all map keys are strings")
 }
 
 /// Parses a required header.
