@@ -103,7 +103,7 @@ enum RequestClass {
 impl RequestClass {
     /// Classifies `request`. `was_contacted` is true if this attempt has sent to its replica.
     #[inline]
-    fn of(request: &Request, is_extra: bool, was_contacted: bool) -> RequestClass {
+    fn new(request: &Request, is_extra: bool, was_contacted: bool) -> RequestClass {
         match request {
             _ if !is_extra => RequestClass::Regular,
             Request::Put { origin: Origin::ReadRepair, .. } => RequestClass::Limited,
@@ -129,7 +129,7 @@ impl ResendBudget {
             is_extra && !was_contacted && self.has_silent(now, operation.contacted);
         let replica = self.replicas.entry(to).or_insert(ReplicaLoad::UNKNOWN);
 
-        match RequestClass::of(request, is_extra, was_contacted) {
+        match RequestClass::new(request, is_extra, was_contacted) {
             RequestClass::Regular => {
                 replica.earn_tokens();
                 operation.restart_all_waits(now);

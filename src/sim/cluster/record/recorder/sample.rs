@@ -50,7 +50,7 @@ struct KeyCopy {
 }
 
 impl KeyCopy {
-    fn of(entry: &Entry) -> KeyCopy {
+    fn new(entry: &Entry) -> KeyCopy {
         let has_value = entry.value.is_some() || entry.intent().is_some();
         KeyCopy { version: entry.version, has_value }
     }
@@ -127,7 +127,7 @@ impl KeySampler {
                     if let RecordBody::Version { key, entry } = &record.body
                         && let Some(newest) = copies.get_mut(key)
                     {
-                        *newest = (*newest).max(Some(KeyCopy::of(entry)));
+                        *newest = (*newest).max(Some(KeyCopy::new(entry)));
                     }
                     true // keep reading
                 },
@@ -139,7 +139,7 @@ impl KeySampler {
             for &node in world.hosts.ids() {
                 let Some(version) = world.hosts.version_at(node, &key) else { continue };
                 let copy = match world.hosts.entry_at(node, &key).flatten() {
-                    Some(entry) => KeyCopy::of(&entry),
+                    Some(entry) => KeyCopy::new(&entry),
                     // An entry that is only staged cannot be read, so assume that it has a value.
                     None => KeyCopy { version, has_value: true },
                 };
