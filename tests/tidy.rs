@@ -54,8 +54,8 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
         "a part of the cluster would reach the other parts through it",
     ),
     (
-        &["cluster/world.rs"],
-        "pub struct World ",
+        &["cluster.rs"],
+        "pub world: World",
         "the watcher reads it through `WorldView`, and so cannot change it",
     ),
     (CLOCKLESS, "types::clock", "time and randomness are arguments here, or runs do not repeat"),

@@ -4,13 +4,13 @@
 //! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. A
 //! checker must not call those methods. Only the tests of a checker do, to plant faults.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hints::HintCounts;
-use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::storage::store::{KeyListing, Store};
+use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Duration, Key, NodeId, Time, Version, Violation};
 
 use super::check::ack_history::AckHistory;
@@ -24,10 +24,10 @@ use super::world::faults::Faults;
 use super::world::hosts::Hosts;
 use super::world::network::Network;
 use super::{ClusterConfig, TestOptions};
-use crate::api::{AnomalyCounts, OperationCounts, QueueCounts, StoredKeys};
+use crate::api::{AnomalyCounts, OperationCounts};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than
-/// any node sees.
+/// any node sees. It dereferences to the [`World`], for the queries that involve several parts.
 ///
 /// A test may overwrite the fields of its copy to feed a checker false data. The world is
 /// unaffected.
@@ -76,26 +76,19 @@ impl<'a> WorldView<'a> {
     }
 }
 
+impl Deref for WorldView<'_> {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        self.world
+    }
+}
+
 /// Clocks.
 impl<'a> WorldView<'a> {
     /// Returns true if `bound` has elapsed since `since`.
     pub fn has_passed(&self, since: Time, bound: Duration) -> bool {
         since + bound <= self.now
-    }
-
-    /// Returns the monotonic time, which nodes use to measure durations.
-    pub fn monotonic(&self) -> Time {
-        self.world.monotonic()
-    }
-
-    /// Returns the wall clock of a node.
-    pub fn now_at(&self, node: NodeId) -> Time {
-        self.world.now_at(node)
-    }
-
-    /// Returns an upper bound on every clock reading so far.
-    pub fn latest_clock(&self) -> Time {
-        self.world.latest_clock()
     }
 
     /// Returns lower and upper bounds on the clock offsets since `start`, in microseconds.
@@ -128,12 +121,6 @@ impl<'a> WorldView<'a> {
     /// Returns true if a forced removal has abandoned a node, which never runs again.
     pub fn is_given_up(&self, node: NodeId) -> bool {
         self.hosts.get(node).is_some_and(|host| host.is_given_up)
-    }
-
-    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or to
-    /// restore.
-    pub fn is_settled(&self, node: NodeId) -> bool {
-        self.world.is_settled(node)
     }
 
     /// Returns the client that is waiting for an operation.
@@ -174,11 +161,6 @@ impl<'a> WorldView<'a> {
         truth::leaders(self.world)
     }
 
-    /// Returns the leader with the newest term among those that can propose and are not paused.
-    pub fn ready_leader(&self) -> Option<NodeId> {
-        self.world.ready_leader()
-    }
-
     /// Returns the number of terms in which a leader was elected.
     pub fn terms_led(&self) -> u64 {
         self.world.terms_led
@@ -190,12 +172,6 @@ impl<'a> WorldView<'a> {
     /// Returns the newest version that a node has issued or found.
     pub fn newest_version(&self) -> Version {
         self.world.newest
-    }
-
-    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are
-    /// more.
-    pub fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        self.world.list(after, limit)
     }
 
     /// Returns true if `node` lost a version in a power loss, or will lose it to corruption at its
@@ -242,11 +218,6 @@ impl<'a> WorldView<'a> {
         self.faults.slow_until > self.now
     }
 
-    /// Returns true if a node's queue has dropped or delayed a request at or after `since`.
-    pub fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
-        self.world.was_overloaded(node, since)
-    }
-
     /// Returns true if a trap, a fault that strikes at a chosen event, has been triggered and has
     /// yet to kill or restart its node.
     pub fn is_trap_pending(&self) -> bool {
@@ -254,12 +225,6 @@ impl<'a> WorldView<'a> {
             .queue
             .iter()
             .any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
-    }
-
-    /// Returns the time since which no fault has changed and no slow disk has delayed a commit;
-    /// `None` while the network is unreliable or corrupts gossip.
-    pub fn network_sound_since(&self) -> Option<Time> {
-        self.world.network_sound_since()
     }
 }
 
@@ -276,11 +241,6 @@ impl<'a> WorldView<'a> {
         self.world.dir.lost_names()
     }
 
-    /// Returns the counts of all requests that have reached a queue, by outcome.
-    pub fn queue_counts(&self) -> QueueCounts {
-        self.world.queue_counts()
-    }
-
     /// Returns the hint counts of all processes, including those that have ended.
     pub fn hint_counts(&self) -> HintCounts {
         self.metrics.hint_counts(self.world)
@@ -294,20 +254,6 @@ impl<'a> WorldView<'a> {
     /// Returns the numbers of conflicts, lost writes and stale reads so far.
     pub fn anomalies(&self) -> AnomalyCounts {
         self.acks.anomalies.counts()
-    }
-}
-
-/// The cluster as a whole.
-impl<'a> WorldView<'a> {
-    /// Returns the members of the current ring, in the order in which they joined.
-    pub fn ring_members(&self) -> &'a [Member] {
-        self.world.ring_members()
-    }
-
-    /// Returns the keys whose newest version has a visible value, and the number of copies on each
-    /// node.
-    pub fn stored_keys(&self) -> StoredKeys {
-        self.world.stored_keys()
     }
 
     /// Returns how many client operations have ended, by outcome.

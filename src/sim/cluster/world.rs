@@ -63,7 +63,7 @@ pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 /// - All randomness comes from the seed, one stream for each purpose, so a draw for one purpose
 ///   shifts no other.
 #[derive(Debug)]
-pub(crate) struct World {
+pub struct World {
     pub(crate) config: ClusterConfig,
     pub(crate) test_options: TestOptions,
     pub(crate) dir: ClusterDir,
@@ -156,7 +156,7 @@ impl World {
 
     /// Returns true if a node is up, has the newest topology, holds no data outside its ranges, and
     /// is not recovering from data loss.
-    pub(crate) fn is_settled(&self, id: NodeId) -> bool {
+    pub fn is_settled(&self, id: NodeId) -> bool {
         let Some(process) = self.hosts.process(id) else { return false };
         let replica = process.replica();
         let condition = replica.condition();
@@ -171,12 +171,12 @@ impl World {
     }
 
     /// Returns the monotonic time, which nodes use to measure durations. Skew does not affect it.
-    pub(crate) fn monotonic(&self) -> Time {
+    pub fn monotonic(&self) -> Time {
         self.now + BOOTED_BEFORE
     }
 
     /// Returns the wall clock of a node: virtual time plus its skew.
-    pub(crate) fn now_at(&self, node: NodeId) -> Time {
+    pub fn now_at(&self, node: NodeId) -> Time {
         Time(self.now.0.saturating_add_signed(self.faults.skew(node)))
     }
 

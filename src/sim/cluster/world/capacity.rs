@@ -334,7 +334,7 @@ impl World {
 
     /// Returns true if, at the time `since` or later, a node's queue has dropped a request other
     /// than a copy, or has held one for longer than [`MAX_DELAY`].
-    pub(crate) fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
+    pub fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
         let Some(host) = self.hosts.get(node) else { return false };
         let queue = &host.queue;
         // The request in service is the oldest.
@@ -346,7 +346,7 @@ impl World {
     }
 
     /// Returns the fates of all requests that have reached a queue.
-    pub(crate) fn queue_counts(&self) -> QueueCounts {
+    pub fn queue_counts(&self) -> QueueCounts {
         let mut queued = 0;
         for host in self.hosts.values() {
             let queue = &host.queue;

@@ -65,7 +65,7 @@ impl World {
     }
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
-    pub(crate) fn ready_leader(&self) -> Option<NodeId> {
+    pub fn ready_leader(&self) -> Option<NodeId> {
         self.ever_elected
             .iter()
             .copied()
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Returns the members of the current ring, in the order in which they joined.
-    pub(crate) fn ring_members(&self) -> &[Member] {
+    pub fn ring_members(&self) -> &[Member] {
         &self.topology.record().members
     }
 

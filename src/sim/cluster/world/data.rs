@@ -126,7 +126,7 @@ impl World {
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each
     /// node.
-    pub(crate) fn stored_keys(&self) -> StoredKeys {
+    pub fn stored_keys(&self) -> StoredKeys {
         self.stored_keys_where(|_| true)
     }
 
@@ -246,7 +246,7 @@ impl World {
 
     /// Returns at most `limit` keys after `after` with their newest versions, and true if there are
     /// more.
-    pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
+    pub fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let mut pages = Vec::new();
         let mut has_more = false;
         for id in self.hosts.ids() {

@@ -835,7 +835,7 @@ impl World {
 
     /// Returns the time since which no fault has changed and no slow commit has run. Returns `None`
     /// while the network is unreliable or corrupts gossip.
-    pub(crate) fn network_sound_since(&self) -> Option<Time> {
+    pub fn network_sound_since(&self) -> Option<Time> {
         let is_sound = self.network.is_reliable() && self.network.damage_rate() <= 0.0;
         if !is_sound {
             return None;
@@ -844,7 +844,7 @@ impl World {
     }
 
     /// Returns an upper bound of all times that a clock has shown so far.
-    pub(crate) fn latest_clock(&self) -> Time {
+    pub fn latest_clock(&self) -> Time {
         self.now + Duration::from_micros(self.faults.highest_skew.unsigned_abs())
     }
 }
