@@ -123,6 +123,7 @@ bugs! {
     L94 "KV-4" "a transaction on one key drops its TTL"
     L95 "KV-13" "reads ask only the old ring during `ReadBoth`"
     L96 "KV-5" "a read of a moving key skips its write-back if a quorum of the old owners agrees"
+    L97 "AV-1" "the end of a repair stops a removed node that still has clients"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -123,6 +123,7 @@ fn search(bug: Bug) -> Search {
         Bug::L83 => runs(Profile::Network, 20, 600),
         Bug::L23 => runs(Profile::Membership, 300, 200),
         Bug::L90 | Bug::L95 | Bug::L96 => runs(Profile::Membership, 300, 200),
+        Bug::L97 => runs(Profile::Membership, 1_000, 1_000),
         Bug::L91 | Bug::L92 => runs(Profile::Network, 200, 50),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
     }

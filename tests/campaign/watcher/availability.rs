@@ -122,6 +122,22 @@ impl Watcher {
         }
     }
 
+    /// Checks that a removed node has answered its clients before it is stopped. A request that
+    /// loses its coordinator has no answer, so [`Watcher::check_available`] would not see it.
+    pub fn check_clients_answered(&mut self, world: &WorldView, node: NodeId) {
+        if world.hosts.is_down(node) || self.aborted_joins.contains_key(&node) {
+            return;
+        }
+
+        let clients = self.exchanges.keys().filter_map(|operation| world.client(*operation));
+        let waiting = clients.filter(|client| client.coordinator == node).count();
+        if waiting > 0 {
+            let subject = "stops after its removal";
+            let found = format!("{waiting} waiting clients");
+            self.findings.push(Violation::new(Invariant::Av1, subject, found, "none").by(&[node]));
+        }
+    }
+
     /// Notes an answer that has taken more than half of an operation's time.
     pub fn note_if_late(&mut self, world: &WorldView, answer: &Envelope) {
         if let RequestId::Task { sent, .. } = answer.request_id

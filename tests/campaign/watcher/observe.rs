@@ -79,7 +79,10 @@ impl Watcher {
                 self.promises.remove(&node);
                 self.on_faults_changed(world);
             }
-            Observation::HostRemoving(node) => self.before_removal(world, node),
+            Observation::HostRemoving(node) => {
+                self.check_clients_answered(world, node);
+                self.before_removal(world, node);
+            }
             Observation::ProcessStarted { node, newest } => {
                 self.on_process_started(world, node, newest)
             }
