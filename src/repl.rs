@@ -121,6 +121,10 @@ impl Repl {
             self.record_solved_lesson();
             if self.lesson.as_ref().is_some_and(|lesson| lesson.is_over) {
                 self.lesson = None;
+                // After `kvsim lesson`, no banner has introduced the session's cluster.
+                if !self.session.keeps_data() {
+                    self.console.output.notice("This cluster is in memory, so it saves no data.");
+                }
             }
             if flow != Flow::Continue {
                 return Ok(flow);

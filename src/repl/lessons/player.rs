@@ -239,7 +239,7 @@ impl Lesson {
             }
             LessonWord::Next | LessonWord::Leave => {
                 self.is_over = true;
-                print("You are back at your own cluster.", console)?;
+                print("You have left the lesson.", console)?;
             }
             LessonWord::Again => self.go_to_chapter(self.chapter, console)?,
             LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution => {
@@ -436,7 +436,7 @@ impl Lesson {
         if self.course.is_demo {
             return interrupt::stopped("demo");
         }
-        let detail = ": you are back at your own cluster".to_owned();
+        let detail = ", and you have left it".to_owned();
         CommandError::Stopped { command: "lesson", detail }
     }
 

@@ -522,7 +522,7 @@ fn failing_builtin_solution_warns() {
 fn lesson_is_isolated_from_session() {
     let output = played("put apple mine; lesson 7; 1; all three; lesson 6; leave; get apple; hint");
     assert!(output.contains("No, the answer is b."), "{output}");
-    assert!(output.contains("own cluster.\nmine\n"), "{output}");
+    assert!(output.contains("left the lesson.\nmine\n"), "{output}");
     assert!(output.contains("unknown command 'hint'"), "{output}");
 }
 
@@ -678,4 +678,25 @@ fn help_and_hint_work_in_lessons() {
     for part in ["Questions have no hints", "start over.   [ ] a write is acknowledged"] {
         assert!(said.contains(part), "{part}: {said}");
     }
+}
+
+#[test]
+fn leaving_says_if_the_cluster_saves_no_data() {
+    let directory = tempfile::tempdir().unwrap();
+    let notices = |arguments: &[&str], input: &str| {
+        text(&kvsim(directory.path()).args(arguments).write_stdin(input).output().unwrap().stderr)
+    };
+
+    assert!(notices(&["lesson", "7"], "leave").contains("saves no data"));
+    assert!(!notices(&[], "lesson 7; leave").contains("saves no data"));
+}
+
+#[test]
+fn list_suggests_a_command_that_works() {
+    let directory = tempfile::tempdir().unwrap();
+    let in_shell = kvsim(directory.path()).arg("lesson").output().unwrap();
+    let at_prompt = run("lesson", &[]);
+
+    assert!(text(&in_shell.stdout).contains("Start with `kvsim lesson 1`."));
+    assert!(text(&at_prompt.stdout).contains("Start with `lesson 1`."));
 }
