@@ -194,7 +194,7 @@ impl Repl {
                 self.open_lesson(chapters, first.unwrap_or(0))?;
             }
             SessionCommand::Lesson { name: None } => {
-                let list = lessons::list_lessons(&self.solved_lessons);
+                let list = lessons::list_lessons(&self.solved_lessons, "lesson");
                 let result = self.current().answer(text.to_owned().into(), None, Ok(list));
                 driver.show(&mut self.console.output, Some("lesson"), &result)?;
             }

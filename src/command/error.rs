@@ -143,8 +143,9 @@ impl UsageError {
                     .hint(format!("run `{line}` in your shell"))
             }
             Self::UnknownTopic { typed, nearest } => {
+                let command = nearest.map(|subject| format!("help {subject}"));
                 error(format!("there is no help for '{typed}'"))
-                    .hint(did_you_mean(*nearest, other_help(typed)))
+                    .hint(did_you_mean(command.as_deref(), other_help(typed)))
             }
             Self::MissingArgument { command, usage, name, commented } => {
                 error(format!("`{command}` needs {name}"))

@@ -56,8 +56,9 @@ pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter
         .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
 }
 
-/// Lists the built-in lessons by group, and marks those whose numbers are in `solved`.
-pub(crate) fn list_lessons(solved: &BTreeSet<usize>) -> Response {
+/// Lists the built-in lessons by group, and marks those whose numbers are in `solved`. The last
+/// line suggests the next one, which the user starts with `command`.
+pub(crate) fn list_lessons(solved: &BTreeSet<usize>, command: &str) -> Response {
     let lessons = lessons();
     let width = widest(lessons.iter().map(|lesson| &lesson.group));
     let mut lines = Vec::new();
@@ -70,8 +71,8 @@ pub(crate) fn list_lessons(solved: &BTreeSet<usize>) -> Response {
     }
 
     lines.push(match (1..=lessons.len()).find(|number| !solved.contains(number)) {
-        Some(1) => "Start with `lesson 1`.".to_owned(),
-        Some(number) => format!("Continue with `lesson {number}`."),
+        Some(1) => format!("Start with `{command} 1`."),
+        Some(number) => format!("Continue with `{command} {number}`."),
         None => "You have solved every lesson.".to_owned(),
     });
     Response::Demonstrated(lines)

@@ -59,7 +59,7 @@ pub(crate) fn lesson(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let Some(name) = name else {
-        return print("lesson", &lessons::list_lessons(&BTreeSet::new()), options);
+        return print("lesson", &lessons::list_lessons(&BTreeSet::new(), "kvsim lesson"), options);
     };
     // `index` picks one of the built-in lessons. It is `None` for a file, whose chapters all count.
     let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;

@@ -132,7 +132,7 @@ fn help_covers_commands_and_terms() {
         kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
     assert_eq!(
         text(&unknown.stderr),
-        "error[KV-E401]: there is no help for 'qorum'\nhint: did you mean `quorum`?\n"
+        "error[KV-E401]: there is no help for 'qorum'\nhint: did you mean `help quorum`?\n"
     );
 }
 
