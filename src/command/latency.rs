@@ -33,6 +33,11 @@ pub(super) fn read_with(
     let file_error =
         |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
 
+    if paths::is_stream(&path) {
+        let problem = "latencies cannot be read from standard input".to_owned();
+        return Err(file_error(problem, "give a file instead of `-`"));
+    }
+
     let text = read_text(&path)
         .map_err(|error| file_error(error.to_string(), files::read_hint(&error)))?;
     Latency::measured(&name, &text).map_err(|error| {

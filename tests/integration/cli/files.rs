@@ -358,13 +358,14 @@ fn dump_can_be_piped_into_load() {
 #[test]
 fn dash_is_refused_where_it_cannot_work() {
     let home = Home::new();
-    let runs: [(&[&str], &str, &str); 10] = [
+    let runs: [(&[&str], &str, &str); 11] = [
         (&["--format", "json", "-c", "dump -"], "", "omit `--format json`"),
         (&["run", "-", "--trust"], "load -\na\t1", "pipe the data into"),
         (&["--engine", "sim,sim", "-c", "load -"], "a\t1", "pipe the data into"),
         (&["run", SCRIPT], "load -", "may not read standard input"),
         (&["--data-dir", "-", "-c", "count"], "", "expected a name"),
         (&["--save", "-", "-c", "count"], "", "expected a name"),
+        (&["--latency", "file:-", "-c", "count"], "", "cannot be read from standard input"),
         (&["run", "-", "--demo"], "", "`--demo` cannot read standard input"),
         (&["ui", "-", "--no-open"], "", "`ui` cannot read standard input"),
         (&["lesson", "-"], "", "`lesson` cannot read standard input"),
