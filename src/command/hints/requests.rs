@@ -33,8 +33,10 @@ impl Hints<'_> {
     pub(super) fn failed_request(&self, error: &Error) -> String {
         let missing = error.missing();
         match error {
-            Error::NoQuorum { reachable, .. } => self.no_quorum(*reachable, missing),
-            Error::ReadTimeout { acks, .. } if !acks.is_empty() => {
+            Error::NoQuorum { reachable, needed, .. } if reachable < needed => {
+                self.no_quorum(*reachable, missing)
+            }
+            Error::ReadTimeout { acks, needed, .. } if (1..*needed).contains(&acks.len()) => {
                 format!("{}, or {}", self.bring_back(missing), lower_level(acks.len()))
             }
             Error::ReadTimeout { .. } | Error::NoMajority { .. }
@@ -268,4 +270,27 @@ fn restore_wait(missing: &Missing) -> Option<RestoreWait> {
         }
     }
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A read can fail although enough replicas respond, for example if it cannot write back.
+    #[test]
+    fn suggested_level_is_lower_than_the_failed_one() {
+        for (needed, suggests_two) in [(2, false), (3, true)] {
+            let missing = vec![("node3".to_owned(), Absence::DiskFull)];
+            let acks = vec!["node1".to_owned(), "node2".to_owned()];
+            let errors = [
+                Error::ReadTimeout { needed, acks, missing: missing.clone() },
+                Error::NoQuorum { is_write: false, needed, reachable: 2, missing },
+            ];
+
+            for error in errors {
+                let hint = Hints::PROMPT.failed_request(&error);
+                assert_eq!(hint.contains("--consistency 2"), suggests_two, "{error}: {hint}");
+            }
+        }
+    }
 }
