@@ -159,7 +159,9 @@ impl<'a> Hints<'a> {
                 let names: Vec<String> = nodes.iter().map(|(name, _)| name.clone()).collect();
                 self.restart_or_remove(&names)
             }
-            Error::ChangeLost { .. } => "a new leader is elected, so try again".to_owned(),
+            Error::ChangeLost { leader } => {
+                format!("{}, then try again", self.wait(slice::from_ref(leader)))
+            }
             Error::ChangeOverloaded { .. } => {
                 "lower the load, run `config capacity off`, or start kvsim with more `--bandwidth`"
                     .to_owned()

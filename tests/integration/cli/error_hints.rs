@@ -318,6 +318,11 @@ fn e136_restart_unblocks_recovery() {
 }
 
 #[test]
+fn e136_lost_change_succeeds_once_the_old_leader_is_back() {
+    followed(&[], "partition node1", "removenode node2", "KV-E136");
+}
+
+#[test]
 fn e137_number_can_be_incremented() {
     let store = kvsim::KeyValueStore::new();
     store.add_server("a").unwrap();
