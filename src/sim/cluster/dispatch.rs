@@ -224,9 +224,7 @@ impl Cluster {
     /// Tells the removed nodes that they have left the ring. They keep running for now.
     fn retire_nodes(&mut self, removal: Removal) {
         for id in &removal.nodes {
-            if let Some(host) = self.world.hosts.get_mut(*id) {
-                host.is_retiring = true;
-            }
+            self.world.hosts.retire(*id);
             self.with_node(*id, Node::leave);
         }
         self.changes.begin_retirement(&self.world, &mut self.observers, removal);

@@ -77,9 +77,7 @@ impl Clients<'_> {
         };
         self.observers.observe(self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
-        if let Some(host) = self.world.hosts.get_mut(coordinator) {
-            host.in_flight += 1;
-        }
+        self.world.hosts.add_client(coordinator);
 
         let is_paused = self.world.faults.is_paused(coordinator);
         if is_paused {
@@ -175,10 +173,7 @@ impl Clients<'_> {
     pub(super) fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) -> bool {
         let Some(client) = self.world.clients.open.remove(&id) else { return false };
         let took = self.world.now.since(client.started);
-        if let Some(host) = self.world.hosts.get_mut(client.coordinator) {
-            // The host may be a later one with the same id.
-            host.in_flight = host.in_flight.saturating_sub(1);
-        }
+        self.world.hosts.remove_client(client.coordinator);
 
         let counts = &mut self.world.clients.counts;
         match OpStatus::from_result(&answer) {

@@ -179,7 +179,7 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, dead_nodes: &BTreeSet
         return false;
     }
 
-    mark_given_up(&mut cluster.world, dead_nodes);
+    cluster.world.hosts.give_up(dead_nodes);
     // The simulator ignores a leader whose term is below `ready_term`, taking it for deposed. But
     // the survivors may never have seen that term: a sole node that lost its WAL takes a very high
     // one from its clock. So lower `ready_term`, or the next leader could be ignored.
@@ -204,18 +204,9 @@ fn ask_to_give_up(cluster: &mut Cluster, dead_nodes: &BTreeSet<NodeId>) {
         AdminCommand::RemoveNodes { names: cluster.world.hosts.names_of(dead_nodes), force: true };
     let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
     if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
-        mark_given_up(&mut cluster.world, &nodes);
+        cluster.world.hosts.give_up(&nodes);
     }
     cluster.handle_outputs(leader);
-}
-
-/// Makes sure that the operator never restarts these nodes (rule 1).
-fn mark_given_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
-    for id in nodes {
-        if let Some(host) = world.hosts.get_mut(*id) {
-            host.is_given_up = true;
-        }
-    }
 }
 
 /// Checks that all `survivors` run and reach each other (rule 2).

@@ -198,7 +198,7 @@ impl World {
         };
 
         let node = envelope.to;
-        let queue = &mut self.hosts.get_mut(node)?.queue;
+        let queue = self.hosts.queue_mut(node)?;
         self.queue_counts.arrived += 1;
 
         // Drop the request if it is a copy, or if the queue is full.
@@ -234,7 +234,7 @@ impl World {
         // Requests that were queued before the capacity was turned off are served at once.
         let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
         let now = self.now;
-        while let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue)
+        while let Some(queue) = self.hosts.queue_mut(node)
             && let Some(request) = queue.waiting.pop_front()
         {
             let QueuedRequest { identity, arrived, operation_start, number, .. } = request;
@@ -272,8 +272,8 @@ impl World {
     /// Lets the node handle the request in service. Returns false if it has done so at an earlier
     /// `Served` event, and this event only ends the transfer of the reply.
     pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
-        let Some(host) = self.hosts.get_mut(node) else { return false };
-        let Some(service) = &mut host.queue.in_service else { return false };
+        let Some(queue) = self.hosts.queue_mut(node) else { return false };
+        let Some(service) = &mut queue.in_service else { return false };
         let Some(request) = service.request.take() else { return false };
         self.queue_counts.served += 1;
         let is_damaged = false;
@@ -284,7 +284,7 @@ impl World {
     /// Ends the service of a request and begins the next. If the bytes of its reply are still being
     /// charged, it schedules another `Served` event instead.
     pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
-        let Some(queue) = self.hosts.get_mut(node).map(|host| &mut host.queue) else { return };
+        let Some(queue) = self.hosts.queue_mut(node) else { return };
         let Some(service) = &mut queue.in_service else { return };
         if queue.free_at > self.now {
             service.timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
@@ -307,20 +307,20 @@ impl World {
         let Body::Answer(_) = &envelope.body else { return Duration::ZERO };
 
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
-        let Some(host) = self.hosts.get_mut(envelope.from) else { return Duration::ZERO };
+        let Some(queue) = self.hosts.queue_mut(envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
-            host.queue.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
-            host.queue.reply_at = host.queue.free_at;
+            queue.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
+            queue.reply_at = queue.free_at;
         }
-        host.queue.reply_at.since(self.now)
+        queue.reply_at.since(self.now)
     }
 
     /// Loses the requests of a node whose process has ended.
     pub(super) fn empty_queue(&mut self, node: NodeId, sink: &mut impl Sink) {
-        let Some(host) = self.hosts.get_mut(node) else { return };
-        let mut old_queue = std::mem::take(&mut host.queue);
+        let Some(queue) = self.hosts.queue_mut(node) else { return };
+        let mut old_queue = std::mem::take(queue);
         // The work done so far stays with the host.
-        host.queue.charged = old_queue.busy_time(self.now);
+        queue.charged = old_queue.busy_time(self.now);
 
         if let Some(service) = old_queue.in_service {
             self.queue.cancel(service.timer);

@@ -437,9 +437,7 @@ impl World {
 
         if let Some(fault) = fault {
             self.faults.disks.insert(id, fault);
-            if let Some(host) = self.hosts.get_mut(id) {
-                host.had_disk_fault = true;
-            }
+            self.hosts.note_disk_fault(id);
         } else {
             self.faults.disks.remove(&id);
         }

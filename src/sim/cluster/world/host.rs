@@ -100,7 +100,7 @@ impl Host {
         self.process.as_mut().map(|process| &mut process.node)
     }
 
-    pub(crate) fn start(&mut self, node: Node, started: Time) {
+    pub(super) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
         self.process = Some(HostProcess {

@@ -4,10 +4,12 @@
 //! The process has a replica, which stores the data, and an *agent*, which runs gossip and
 //! elections. A node's *log* is its WAL.
 //!
-//! These queries take no virtual time and change nothing. A query that also needs the clock, the
+//! Only [`Hosts`] changes a host. Other code can read a host, and borrow its process or its queue.
+//!
+//! The queries take no virtual time and change nothing. A query that also needs the clock, the
 //! committed topology or the faults belongs to the [`World`](super::World).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kvsim_core::error::outcome;
@@ -18,10 +20,14 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::Store;
-use kvsim_core::types::{Entry, ErrorCode, Key, NodeId, TokenRange, Value, Version};
+use kvsim_core::storage::wal::WalRecovery;
+use kvsim_core::types::{Entry, ErrorCode, Key, NodeId, Time, TokenRange, Value, Version};
 
-use super::host::{Host, HostProcess};
+use super::capacity::RequestQueue;
+use super::disks::ClusterDir;
+use super::host::{Backup, Host, HostProcess};
 use super::node_map::NodeMap;
+use super::observation::Crash;
 use crate::api::recording::NodeName;
 use crate::api::{Absence, Error};
 
@@ -49,11 +55,6 @@ impl Hosts {
     #[inline]
     pub(crate) fn get(&self, id: NodeId) -> Option<&Host> {
         self.hosts.get(&id)
-    }
-
-    #[inline]
-    pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Host> {
-        self.hosts.get_mut(&id)
     }
 
     pub(crate) fn contains(&self, id: NodeId) -> bool {
@@ -89,6 +90,110 @@ impl Hosts {
     /// Returns the ids of the hosts that pass `filter`, ascending.
     pub(crate) fn ids_where(&self, filter: impl Fn(NodeId, &Host) -> bool) -> Vec<NodeId> {
         self.iter().filter(|(id, host)| filter(**id, host)).map(|(id, _)| *id).collect()
+    }
+}
+
+/// Changes. They have no effect on a host that has been removed.
+impl Hosts {
+    /// Runs `node` as the host's next process. `log` is what it has found on the disk.
+    pub(crate) fn start(&mut self, id: NodeId, node: Node, log: &WalRecovery, now: Time) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.start(node, now);
+            host.note_recovery(log);
+        }
+    }
+
+    /// Remembers the records that the imminent `crash` of a node may destroy.
+    pub(super) fn remember_log(&mut self, id: NodeId, crash: Crash, now: Time, dir: &ClusterDir) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.remember_log(crash, now, dir);
+        }
+    }
+
+    /// Takes the process of a node, which is down afterwards.
+    pub(crate) fn take_process(&mut self, id: NodeId) -> Option<HostProcess> {
+        self.hosts.get_mut(&id)?.process.take()
+    }
+
+    /// Notes that a node has left the ring, and only finishes the operations that it coordinates.
+    pub(crate) fn retire(&mut self, id: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.is_retiring = true;
+        }
+    }
+
+    /// Makes sure that the operator never restarts these nodes.
+    pub(crate) fn give_up(&mut self, nodes: &BTreeSet<NodeId>) {
+        for id in nodes {
+            if let Some(host) = self.hosts.get_mut(id) {
+                host.is_given_up = true;
+            }
+        }
+    }
+
+    /// Counts a client that waits for `coordinator`.
+    pub(crate) fn add_client(&mut self, coordinator: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&coordinator) {
+            host.in_flight += 1;
+        }
+    }
+
+    /// Undoes [`Hosts::add_client`].
+    pub(crate) fn remove_client(&mut self, coordinator: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&coordinator) {
+            // The host may be a later one with the same id.
+            host.in_flight = host.in_flight.saturating_sub(1);
+        }
+    }
+
+    #[inline]
+    pub(super) fn queue_mut(&mut self, id: NodeId) -> Option<&mut RequestQueue> {
+        Some(&mut self.hosts.get_mut(&id)?.queue)
+    }
+
+    /// Keeps the disk of a node busy until `ends`. Returns false if the node is down.
+    pub(super) fn occupy_disk(&mut self, id: NodeId, ends: Time, is_slow: bool) -> bool {
+        let Some(host) = self.hosts.get_mut(&id) else { return false };
+        let Some(process) = &mut host.process else { return false };
+        process.disk_idle_at = process.disk_idle_at.max(ends);
+        if is_slow {
+            host.slow_until = process.disk_idle_at;
+        }
+        true
+    }
+
+    /// Keeps `files` as the backup of a node that is up.
+    pub(super) fn set_backup(&mut self, id: NodeId, files: BTreeMap<String, Vec<u8>>) {
+        let mark = self.process(id).and_then(|process| process.replica().mark());
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.backup = mark.map(|mark| Backup { epoch: mark.epoch, files });
+        }
+    }
+
+    /// Notes that a disk fault is injected, for [`Hosts::has_real_disk_failure`].
+    pub(super) fn note_disk_fault(&mut self, id: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.had_disk_fault = true;
+        }
+    }
+
+    /// Notes that a node's disk is about to be damaged, for [`Hosts::note_restart`].
+    pub(crate) fn note_disk_damage(&mut self, id: NodeId) {
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.was_disk_damaged = true;
+        }
+    }
+
+    /// Notes that a node has restarted. Returns true if its disk was damaged and the node has not
+    /// noticed: it mistook the damage for a torn write, or runs on a backup.
+    pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
+        let Some(host) = self.hosts.get_mut(&id) else { return false };
+        let was_damaged = std::mem::take(&mut host.was_disk_damaged);
+        if !was_damaged || has_noticed_damage {
+            return false;
+        }
+        host.has_lost_unnoticed = true;
+        true
     }
 }
 
@@ -179,7 +284,7 @@ impl Hosts {
     }
 
     pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
-        self.get_mut(id)?.process.as_mut()
+        self.hosts.get_mut(&id)?.process.as_mut()
     }
 
     /// Returns the process of a node if it is still the one with the start number `generation`.

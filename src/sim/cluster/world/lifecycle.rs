@@ -32,7 +32,7 @@ use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
 use super::disks::files_remain;
-use super::host::{Backup, Host};
+use super::host::Host;
 use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
@@ -56,9 +56,7 @@ impl World {
     /// The part of a crash that changes no file: drops the process and abandons its clients.
     fn stop_abruptly(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         sink.observe(self, Observation::Crashing { node: id, crash });
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.remember_log(crash, self.now, &self.dir);
-        }
+        self.hosts.remember_log(id, crash, self.now, &self.dir);
         self.drop_process(id, sink);
         sink.observe(self, Observation::Crashed { node: id, crash });
 
@@ -74,7 +72,7 @@ impl World {
         }
 
         sink.observe(self, Observation::ProcessEnding(id));
-        if let Some(process) = self.hosts.get_mut(id).and_then(|host| host.process.take()) {
+        if let Some(process) = self.hosts.take_process(id) {
             self.faults.last_disruption = self.now;
             sink.observe(self, Observation::ProcessEnded { node: id, hints: &process.node.end() });
         }
@@ -95,11 +93,7 @@ impl World {
         let id = self.hosts.find_running(name)?;
         let image = self.dir.disk_of(name).durable_image(name);
         let files = image.map_err(|error| StorageError::writing(name, &error))?.dump();
-
-        let mark = self.hosts.process(id).and_then(|process| process.replica().mark());
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.backup = mark.map(|mark| Backup { epoch: mark.epoch, files });
-        }
+        self.hosts.set_backup(id, files);
         Ok(())
     }
 
@@ -131,30 +125,22 @@ impl World {
         result.map_err(|error| StorageError::writing(name, &error).into())
     }
 
-    /// Notes that a node's disk is about to be damaged, for [`World::note_restart`].
     fn begin_damage(&mut self, id: NodeId, sink: &mut impl Sink) {
         sink.observe(self, Observation::Damaging(id));
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.was_disk_damaged = true;
-        }
+        self.hosts.note_disk_damage(id);
     }
 
-    /// Notes that a node has restarted. Returns true if its disk was damaged and the node has not
-    /// noticed: it mistook the damage for a torn write, or runs on a backup.
+    /// Notes that a node has restarted. Returns true if it has not noticed that its disk was
+    /// damaged.
     pub(crate) fn note_restart(&mut self, id: NodeId, has_noticed_damage: bool) -> bool {
-        let Some(host) = self.hosts.get_mut(id) else { return false };
-        let was_damaged = std::mem::take(&mut host.was_disk_damaged);
-        if !was_damaged || has_noticed_damage {
-            return false;
-        }
-        host.has_lost_unnoticed = true;
+        let is_unaware = self.hosts.note_restart(id, has_noticed_damage);
 
         // The node may have lost its term. If it is the only voter, it may be elected in an earlier
         // term next. The simulator ignores leaders below `ready_term`, so that must start over.
-        if self.topology.record().voters == [id] {
+        if is_unaware && self.topology.record().voters == [id] {
             self.ready_term = 0;
         }
-        true
+        is_unaware
     }
 
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
@@ -236,10 +222,7 @@ impl World {
         self.newest = self.newest.max(newest).max(cleared_before);
 
         self.faults.last_disruption = now;
-        if let Some(host) = self.hosts.get_mut(id) {
-            host.start(node, now);
-            host.note_recovery(&recovered.wal);
-        }
+        self.hosts.start(id, node, &recovered.wal, now);
         sink.observe(self, Observation::ProcessStarted { node: id, newest });
         Ok(recovered)
     }

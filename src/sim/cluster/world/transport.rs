@@ -17,7 +17,6 @@ use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, NodeId, Time};
 
 use super::event::SimEvent;
-use super::host::Host;
 use super::network::{MessageFate, Traffic, scale};
 use super::observation::{LossCause, Observation, Sink};
 use super::trap::TrapFate;
@@ -45,9 +44,9 @@ impl World {
         // The node may have entered a new term, for which a trap holds a message back.
         self.release_in_new_term(id);
 
-        let Some(host) = self.hosts.get_mut(id) else { return };
+        let Some(host) = self.hosts.get(id) else { return };
         let generation = host.generation;
-        let Some(process) = &mut host.process else { return };
+        let Some(process) = self.hosts.process_mut(id) else { return };
         if let Some(durability) = process.node.begin_commit() {
             self.schedule_commit(id, generation, durability, sink);
         }
@@ -90,13 +89,10 @@ impl World {
     pub(super) fn start_disk_io(&mut self, id: NodeId, healthy_latency: Duration) -> Time {
         let slowness = self.faults.disk_slowness(id);
         let ends = self.now + scale(healthy_latency, slowness);
-        let Some(Host { process: Some(process), slow_until, .. }) = self.hosts.get_mut(id) else {
-            return ends;
-        };
+        let is_slow = slowness > 1.0;
 
-        process.disk_idle_at = process.disk_idle_at.max(ends);
-        if slowness > 1.0 {
-            *slow_until = process.disk_idle_at;
+        let is_up = self.hosts.occupy_disk(id, ends, is_slow);
+        if is_up && is_slow {
             self.faults.slow_until = self.faults.slow_until.max(ends);
         }
         ends

@@ -14,6 +14,7 @@ use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use kvsim_core::storage::store::Store;
+use kvsim_core::storage::wal::WalRecovery;
 use kvsim_core::types::{Duration, Entry, Key, Level, NodeId, RunId, Time, TokenRange, Version};
 
 use crate::api::stats::OpStatus;
@@ -335,7 +336,8 @@ fn detects_forgotten_hard_state() {
     assert_eq!(found(&mut cluster), ["ELECT-1"], "nobody's disk knows of the leader's term");
 
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
-        cluster.world.hosts.get_mut(id).unwrap().has_lost_unnoticed = true;
+        cluster.world.hosts.note_disk_damage(id);
+        cluster.world.hosts.note_restart(id, false);
     }
     assert_eq!(
         found(&mut cluster),
@@ -347,9 +349,9 @@ fn detects_forgotten_hard_state() {
 #[test]
 fn detects_live_node_marked_dead() {
     let mut cluster = cluster();
-    let process = cluster.world.hosts.get_mut(NodeId(3)).unwrap().process.take();
+    let process = cluster.world.hosts.take_process(NodeId(3)).unwrap();
     cluster.advance(Duration::from_secs(60));
-    cluster.world.hosts.get_mut(NodeId(3)).unwrap().process = process;
+    cluster.world.hosts.start(NodeId(3), process.node, &WalRecovery::default(), process.started);
     assert!(found(&mut cluster).contains(&"MEM-2".to_owned()));
 }
 
