@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvsim::simulator::RequestOptions;
+use kvsim::simulator::{DiskFault, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::ring::topology::Stage;
@@ -603,6 +603,22 @@ fn open_detects_missing_log() {
             assert_eq!(disk.dump(), before, "nothing was changed");
         }
     }
+}
+
+/// The simulator lifts a node's disk fault to cut the power. The real disk may fail meanwhile.
+#[test]
+fn disk_fault_survives_a_failed_power_loss() {
+    let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
+    let mut cluster = cluster_on(3, small(6), Backing::Disk(Arc::clone(&disk) as Arc<dyn Disk>));
+    cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
+
+    disk.set_room(Some(0));
+    cluster.power_loss("node1").unwrap_err();
+    disk.set_room(None);
+
+    cluster.restart("node1").unwrap_err();
+    cluster.set_disk("node1", None).unwrap();
+    cluster.restart("node1").unwrap();
 }
 
 /// A node with a full disk still serves reads. Its keys are counted, and `check` does not report

@@ -82,10 +82,10 @@ impl World {
     /// Cuts the power of a node that is up. Returns the number of bytes that it had not synced.
     pub(crate) fn cut_power(&mut self, id: NodeId, sink: &mut impl Sink) -> Result<u64, Error> {
         self.crash(id, Crash::PowerLoss, sink);
-        let unsynced_bytes = self.dir.cut_power(&self.hosts.name(id))?;
-        // Cutting the power has cleared the disk's injected fault, so put it back.
+        let result = self.dir.cut_power(&self.hosts.name(id));
+        // Even a failed attempt has cleared the disk's injected fault, so put it back.
         self.apply_disk_fault(id);
-        Ok(unsynced_bytes)
+        Ok(result?)
     }
 
     /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
