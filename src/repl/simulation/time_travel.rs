@@ -391,7 +391,9 @@ impl Simulation {
         let RingShape { vnodes, replicas } = ring;
         let refusal = |error: ReplayError| error.trying_to("replay the session on another ring");
         if self.directory.is_some() {
-            let remedy = format!("type `exit`, then run `kvsim --ephemeral --vnodes {vnodes}`");
+            let remedy = format!(
+                "type `exit`, then run `kvsim --ephemeral --vnodes {vnodes} --replicas {replicas}`"
+            );
             return Err(refusal(ReplayError::impossible(
                 "a data directory keeps its ring",
                 remedy,

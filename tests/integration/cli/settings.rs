@@ -237,9 +237,10 @@ fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
 #[test]
 fn directory_keeps_its_ring() {
     let folder = tempfile::tempdir().unwrap();
-    let output = on_directory(folder.path(), "config vnodes 4; config vnodes", &[]);
+    let output =
+        on_directory(folder.path(), "config vnodes 4; config vnodes", &["--replicas", "2"]);
     assert!(output.starts_with("vnodes 128\n"), "{output}");
-    assert!(output.contains("kvsim --ephemeral --vnodes 4"), "{output}");
+    assert!(output.contains("kvsim --ephemeral --vnodes 4 --replicas 2"), "{output}");
 }
 
 #[test]
