@@ -119,7 +119,7 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, verb: &str) {
         format!("{verb} {copied} of {copies} ({}).", share(report.copied, report.copies));
     // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
     if report.minimum > 0 {
-        line += &format!(" The ideal is {}.", percent(report.fair_share));
+        line += &format!(" The ideal is {}.", percent(report.ideal_share));
     }
     out.line(&line);
     transfers(out, &report.pairs, "copy");

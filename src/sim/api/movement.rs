@@ -127,8 +127,14 @@ impl MoveTracker {
         let named_keys = old.few_moved_keys(&new, keys);
 
         let shares = larger.iter().zip(fair_shares_of_members(larger, replicas.into()));
-        let fair_share =
+        let fair_share: f64 =
             shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
+        // If too few nodes stay for all replicas, some copies are dropped instead of moved.
+        let dropped_share = if new.replicas < old.replicas {
+            1.0 - new.replicas as f64 / old.replicas as f64
+        } else {
+            0.0
+        };
 
         // With no more nodes than replicas, every node holds every key, whatever its weight.
         let is_fully_replicated = larger.len() <= usize::from(replicas);
@@ -150,6 +156,7 @@ impl MoveTracker {
             // The nodes' own counts would include the copies that a paused node has yet to drop.
             copies: (keys.len() * old.replicas.max(new.replicas)) as u64,
             fair_share,
+            ideal_share: (fair_share - dropped_share).max(0.0),
             modulo_moved,
             new_primaries,
             ..RingChangeReport::default()

@@ -254,6 +254,9 @@ pub struct RingChangeReport {
     /// The share of all copies that `nodes` should hold by their weights and zones, from 0 to 1: at
     /// most `1 / replicas` each.
     pub fair_share: f64,
+    /// The share of all copies that would move if every node held its fair share, from 0 to 1. It
+    /// is below `fair_share` if a removal leaves each key with fewer replicas.
+    pub ideal_share: f64,
     /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
     /// A comparison with `hash mod N` placement. `None` if it would be meaningless: with few keys,

@@ -145,6 +145,7 @@ fn ring_change() -> RingChangeReport {
         minimum: 2_154,
         copies: 9_000,
         fair_share: 0.25,
+        ideal_share: 0.25,
         modulo_moved: 6_741,
         new_primaries: Some(NewPrimaries { keys: 3_000, on_ring: 718, by_modulo: 2_247 }),
         between_others: Some(0),

@@ -3,6 +3,7 @@
 //! Tokens depend on a node's name and not on the seed, so these tests also vary the names.
 
 use super::{SEEDS, Session, assert_near, find, list, number};
+use crate::cli::{run, text};
 
 /// A node's share is the sum of V random ranges, so its relative deviation is 1 / sqrt(V).
 #[test]
@@ -66,4 +67,13 @@ fn join_reports_what_the_new_node_holds() {
             }
         }
     }
+}
+
+/// Four nodes hold 3,000 copies. The two that stay have 1,500 of them, and need 2,000.
+#[test]
+fn ideal_excludes_the_copies_that_are_dropped() {
+    let commands = "fill 1000; kill node1; kill node2; removenode node1 node2 --force";
+    let output = text(&run(commands, &["--nodes", "4"]).stdout);
+
+    assert!(output.contains("The ideal is 16.7%."), "{output}");
 }
