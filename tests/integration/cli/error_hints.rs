@@ -323,6 +323,15 @@ fn e136_lost_change_succeeds_once_the_old_leader_is_back() {
 }
 
 #[test]
+fn restart_that_finishes_a_removal_reports_no_crash() {
+    let commands = "disk node3 full; pause node2; removenode node3; heal; restart node3";
+    let output = text(&run(commands, &[]).stdout);
+
+    assert!(output.contains("Node removed: node3"), "{output}");
+    assert!(!output.contains("gone down"), "{output}");
+}
+
+#[test]
 fn e137_number_can_be_incremented() {
     let store = kvsim::KeyValueStore::new();
     store.add_server("a").unwrap();

@@ -41,7 +41,9 @@ pub(in crate::cluster) fn poll_settled(
     let mut notes: Vec<_> =
         ended_tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
-    let unsettled_nodes = started.iter().copied().filter(|id| !world.is_settled(*id));
+    // A node may have been started only so that its removal could finish.
+    let remaining_nodes = started.iter().copied().filter(|id| world.hosts.contains(*id));
+    let unsettled_nodes = remaining_nodes.clone().filter(|id| !world.is_settled(*id));
     match result {
         Ok(()) => {
             for id in unsettled_nodes {
@@ -52,7 +54,7 @@ pub(in crate::cluster) fn poll_settled(
             }
         }
         Err(Error::NoLeader(_) | Error::ChangeHasNoLeader { .. }) => {
-            notes.extend(started.iter().map(|id| waiting_note(world, *id)));
+            notes.extend(remaining_nodes.map(|id| waiting_note(world, id)));
         }
         Err(Error::ChangeBlocked { nodes: absences, .. }) => {
             let cause = describe_absences(&absences);
