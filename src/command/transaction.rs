@@ -419,7 +419,11 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Bulk(BulkCommand::Count) => "count",
         Command::Bulk(BulkCommand::Keys) => "keys",
         Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
-        Command::Time(TimeCommand::Explain { .. }) => "explain of a single key",
+        Command::Time(TimeCommand::Explain { action, .. }) => match action {
+            KeyAction::Get => "explain get",
+            KeyAction::Change(KeyChange::Increment(_)) => "explain incr",
+            _ => "explain put",
+        },
         Command::Data(_) | Command::Transaction(_) => return None,
         // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client
         // can do.

@@ -332,6 +332,14 @@ fn restart_that_finishes_a_removal_reports_no_crash() {
 }
 
 #[test]
+fn refused_explain_is_named_as_typed() {
+    for (name, arguments) in [("explain get", "a"), ("explain put", "a 1"), ("explain incr", "a")] {
+        let errors = text(&run(&format!("begin; {name} {arguments}"), &[]).stderr);
+        assert!(errors.contains(&format!("`{name}` is not allowed")), "{errors}");
+    }
+}
+
+#[test]
 fn e137_number_can_be_incremented() {
     let store = kvsim::KeyValueStore::new();
     store.add_server("a").unwrap();
