@@ -124,22 +124,22 @@ impl PlanClients {
                 }
                 Err(_) => {}
             }
-            let code = answer.as_ref().map_or_else(|error| error.code().name(), |_| "ok");
+            let code = match &answer {
+                Ok(_) => "ok",
+                Err(error) => error.code().name(),
+            };
             *self.answers.entry(code).or_default() += 1;
         }
 
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let timeouts = if matches!(oldest.op, PlanOp::Transaction(..)) { 2 } else { 1 };
-        let is_overdue = *start + cluster.config().timeout * timeouts + GRACE < now;
-        is_overdue.then(|| {
-            Violation::new(
-                Invariant::Kv11,
-                format!("a client of {}", oldest.key),
-                "no answer",
-                "one by its deadline",
-            )
-        })
+        let deadline = *start + cluster.config().timeout * timeouts;
+        if now <= deadline + GRACE {
+            return None;
+        }
+        let subject = format!("a client of {}", oldest.key);
+        Some(Violation::new(Invariant::Kv11, subject, "no answer", "one by its deadline"))
     }
 
     /// Returns the key of the last message that was sent `until` a time, with its messages until
@@ -166,7 +166,8 @@ impl PlanClients {
     /// A violation, with the time of the first read that is not linearizable.
     pub fn check_history(&self) -> Result<usize, Violation> {
         let undecided = self.history.check()? + self.hot.check()?;
-        self.transactions.check().map_or(Ok(undecided), Err)
+        self.transactions.check()?;
+        Ok(undecided)
     }
 }
 
@@ -174,10 +175,11 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     // A node decides on expiry by its own clock, which may be wrong in either direction.
     let (behind, ahead) = cluster.world_view().skew_since(start);
     let answered = start + read.took.into();
-    read.expires.is_some_and(|expires| match read.value {
+    let Some(expires) = read.expires else { return false };
+    match read.value {
         Some(_) => expires + Duration::from_micros(behind.unsigned_abs()) <= answered,
         None => expires > answered + Duration::from_micros(ahead.unsigned_abs()),
-    })
+    }
 }
 
 /// Returns true if the value of a register has lost its TTL, has gained one, or lives too long. The

@@ -111,7 +111,9 @@ pub fn find_isolation_anomaly(history: &[ObservedTransaction]) -> Option<Isolati
                 None if value.is_none() => {}
                 Some(&writer) if writer != reader => {
                     graph.add(writer, reader, Dependency::WriteRead);
-                    unvisited.extend(committed.insert(writer).then_some(writer));
+                    if committed.insert(writer) {
+                        unvisited.push(writer);
+                    }
                 }
                 _ => return Some(IsolationAnomaly::UnwrittenRead(reader)),
             }
@@ -147,7 +149,9 @@ fn value_order(
         }
         for (&key, &value) in writes {
             order.insert((key, None, Some(value)));
-            order.extend(reads.get(&key).map(|read| (key, *read, Some(value))));
+            if let Some(&read) = reads.get(&key) {
+                order.insert((key, read, Some(value)));
+            }
         }
     }
 
@@ -157,7 +161,9 @@ fn value_order(
         for (first, second) in in_sequence(history, users.into_iter()) {
             let earlier = written(first).or(read(first)).flatten();
             let later = read(second).or(written(second)).flatten();
-            order.extend((earlier != later).then_some((key, earlier, later)));
+            if earlier != later {
+                order.insert((key, earlier, later));
+            }
         }
     }
     order
@@ -170,11 +176,13 @@ fn in_sequence(
     transactions: impl Iterator<Item = usize>,
 ) -> Vec<(usize, usize)> {
     // At equal times starts come first: transactions that touch are concurrent.
-    let events = transactions.flat_map(|index| {
-        [(Some(history[index].start), false, index), (history[index].end, true, index)]
-    });
-    let events: BTreeSet<(u64, bool, usize)> =
-        events.filter_map(|(at, is_end, index)| Some((at?, is_end, index))).collect();
+    let mut events = BTreeSet::new();
+    for index in transactions {
+        events.insert((history[index].start, false, index));
+        if let Some(end) = history[index].end {
+            events.insert((end, true, index));
+        }
+    }
 
     let mut pairs = Vec::new();
     let mut latest: Vec<usize> = Vec::new();

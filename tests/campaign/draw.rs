@@ -47,7 +47,8 @@ impl SeedPlan {
         // any commits.
         if profile.requests(seed) == RequestMix::Transactions && streams.stream("calm").below(4) > 0
         {
-            (generator.calm, generator.gap) = (64, 20_000);
+            generator.calm = 64;
+            generator.gap = 20_000;
         }
         let steps = generator.steps(ops);
 
@@ -107,9 +108,11 @@ fn skew(node: String, small: i64, rng: Option<&mut Rng>) -> NemesisOp {
 }
 
 fn outage(rng: &mut Rng) -> Option<LastingFault> {
-    (rng.below(4) == 0).then(|| {
-        pick(rng, &[LastingFault::Dead, LastingFault::Dead, LastingFault::Deaf, LastingFault::Mute])
-    })
+    if rng.below(4) > 0 {
+        return None;
+    }
+    let faults = [LastingFault::Dead, LastingFault::Dead, LastingFault::Deaf, LastingFault::Mute];
+    Some(pick(rng, &faults))
 }
 
 /// Draws a size from 1 to 4.
@@ -194,7 +197,7 @@ impl PlanGenerator {
             min_to_damage: if config.recover_prefix { 1 } else { MIN_MEMBERS },
             min_members: MIN_MEMBERS.min(config.nodes + joins),
             joins,
-            founder: (joins > 0).then(|| "node1".to_owned()),
+            founder: if joins > 0 { Some("node1".to_owned()) } else { None },
             backed_up: None,
             pending: VecDeque::new(),
             clocks: has_large_skews.then_some(clock_rng),
@@ -248,9 +251,11 @@ impl PlanGenerator {
             PlanOp::Delete
         } else {
             self.last_value += 1;
-            let expires = has_deletes && self.rng.below(100) < self.expiring;
-            let ttl = expires
-                .then(|| Duration::from_millis(pick(&mut self.rng, &[1, 50, 1_000, 60_000])));
+            let ttl = if has_deletes && self.rng.below(100) < self.expiring {
+                Some(Duration::from_millis(pick(&mut self.rng, &[1, 50, 1_000, 60_000])))
+            } else {
+                None
+            };
             PlanOp::Put(self.last_value, ttl)
         };
 
@@ -275,12 +280,12 @@ impl PlanGenerator {
         }
 
         // Each kind has as many lots as its weight.
-        let lots = || {
-            self.kinds
-                .iter()
-                .flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize))
-        };
-        let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
+        let lots = self
+            .kinds
+            .iter()
+            .flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
+        let lots: Vec<NemesisKind> = lots.collect();
+        let kind = pick(&mut self.rng, &lots);
 
         // A run in which most nodes are down shows little.
         let is_deadly =

@@ -57,11 +57,12 @@ impl PeriodHistory {
     /// Judges every period, as [`judge_keys`] does.
     pub fn check(&self) -> Result<usize, Violation> {
         let all = self.recorder.history().operations;
-        let periods = self
-            .reads
-            .iter()
-            .map(|(start, reads)| period_from(*start, &all, reads.iter().map(|it| &all[*it])));
-        periods.map(|period| judge_keys(Invariant::Kv5, &period)).sum()
+        let mut undecided = 0;
+        for (start, reads) in &self.reads {
+            let period = period_from(*start, &all, reads.iter().map(|index| &all[*index]));
+            undecided += judge_keys(Invariant::Kv5, &period)?;
+        }
+        Ok(undecided)
     }
 }
 

@@ -382,11 +382,8 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Leave { nodes, .. } => write!(f, "removenode {}", nodes.join(" ")),
             NemesisOp::Repair => write!(f, "repair"),
             NemesisOp::Together(ops) => {
-                write!(
-                    f,
-                    "at once: {}",
-                    ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", ")
-                )
+                let ops: Vec<String> = ops.iter().map(NemesisOp::to_string).collect();
+                write!(f, "at once: {}", ops.join(", "))
             }
         }
     }

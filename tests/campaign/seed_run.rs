@@ -136,7 +136,10 @@ type RunResult<T = ()> = Result<T, Violation>;
 
 /// Ends the run if there is a violation.
 fn ensure_none(violation: Option<Violation>) -> RunResult {
-    violation.map_or(Ok(()), Err)
+    match violation {
+        Some(violation) => Err(violation),
+        None => Ok(()),
+    }
 }
 
 /// Describes an error as what a check has found.
@@ -167,9 +170,14 @@ impl<'a> SeedRun<'a> {
 
     /// Plays the steps and the healing. Returns the first violation.
     fn play(&mut self) -> Option<Violation> {
-        let played =
-            panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
-        played.unwrap_or_else(|panic| Err(violation_of(&*panic))).err()
+        let played = panic::catch_unwind(AssertUnwindSafe(|| {
+            self.take_steps()?;
+            self.heal()
+        }));
+        match played {
+            Ok(result) => result.err(),
+            Err(panic) => Some(violation_of(&*panic)),
+        }
     }
 
     fn take_steps(&mut self) -> RunResult {
@@ -249,9 +257,12 @@ impl<'a> SeedRun<'a> {
 
     fn into_outcome(self) -> SeedOutcome {
         let SeedRun { cluster, clients, mut outcome, .. } = self;
-        let happened =
-            outcome.violation.as_ref().map(|violation| violation.at.unwrap_or(cluster.now()));
-        let messages_about = happened.and_then(|at| clients.last_used_key(&cluster, at));
+        let messages_about = match &outcome.violation {
+            Some(violation) => {
+                clients.last_used_key(&cluster, violation.at.unwrap_or(cluster.now()))
+            }
+            None => None,
+        };
 
         let hits = cluster.world_view().network.message_faults();
         outcome
@@ -259,7 +270,9 @@ impl<'a> SeedRun<'a> {
             .extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
         let commits = clients.transactions.judged_commits;
-        outcome.probes.extend((commits > 0).then_some((Probe::JudgedCommit, commits)));
+        if commits > 0 {
+            outcome.probes.insert(Probe::JudgedCommit, commits);
+        }
 
         SeedOutcome {
             answers: clients.answers,

@@ -55,15 +55,14 @@ impl Story {
                 "use the whole command that was printed with it, and the same version of kvsim";
             return Err(format!("--story belongs to another run: {remedy}"));
         }
-        let is_known = |number: &&usize| {
-            **number < self.end && plan.steps.get(**number).is_some_and(is_action)
-        };
-        match self.actions.iter().find(|number| !is_known(number)) {
-            Some(number) => Err(format!(
-                "--story names step {number}, which is no request or fault before its end"
-            )),
-            None => Ok(()),
+        for &number in &self.actions {
+            if number >= self.end || !plan.steps.get(number).is_some_and(is_action) {
+                return Err(format!(
+                    "--story names step {number}, which is no request or fault before its end"
+                ));
+            }
         }
+        Ok(())
     }
 
     /// Returns the numbers of the steps of `plan` that are played.
@@ -87,13 +86,8 @@ impl Story {
         let mut test_options = plan.test_options.clone();
         test_options.rare_branches &= self.has_rare_branches;
         let steps = self.steps(plan).map(|number| plan.steps[number].clone()).collect();
-        SeedPlan {
-            config,
-            test_options,
-            steps,
-            outage: plan.outage.filter(|_| self.has_outage),
-            ..*plan
-        }
+        let outage = if self.has_outage { plan.outage } else { None };
+        SeedPlan { config, test_options, steps, outage, ..*plan }
     }
 }
 
@@ -114,13 +108,16 @@ impl fmt::Display for Story {
         if let Some(checksum) = self.plan {
             write!(f, ",plan={checksum:08x}")?;
         }
-        for (word, _) in [(RARE_BRANCHES, self.has_rare_branches), (OUTAGE, self.has_outage)]
-            .iter()
-            .filter(|it| it.1)
-        {
-            write!(f, ",{word}")?;
+        if self.has_rare_branches {
+            write!(f, ",{RARE_BRANCHES}")?;
         }
-        self.actions.iter().try_for_each(|number| write!(f, ",{number}"))
+        if self.has_outage {
+            write!(f, ",{OUTAGE}")?;
+        }
+        for number in &self.actions {
+            write!(f, ",{number}")?;
+        }
+        Ok(())
     }
 }
 

@@ -23,6 +23,7 @@ use kvsim_sim::api::{
 use kvsim_sim::cluster::Cluster;
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
+use super::draw::pick;
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
 use super::updates::{EXPIRING, Periods, expires, ttl_of};
 use crate::watcher::Watch;
@@ -33,9 +34,9 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     let limits = &mut plan.test_options.limits;
     limits.frame_bytes =
         limits.frame_bytes.max(MAX_ENTRY_BYTES).max(limits.page_keys * MAX_KEY_BYTES);
-    let routed = [0, 30, 100][rng.below(3) as usize];
+    let routed = pick(rng, &[0, 30, 100]);
     // With a high share most transactions end in conflicts; with a low one, few meet.
-    let share = [15, 40, 75][rng.below(3) as usize];
+    let share = pick(rng, &[15, 40, 75]);
     let is_kept =
         |kind: &TransactionOp| matches!(kind, TransactionOp::ReadWrite | TransactionOp::Audit);
     let kinds: Vec<_> =
@@ -47,8 +48,12 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
         if let PlanStep::Request(request) = step
             && rng.below(100) < share
         {
-            let via = (rng.below(100) < routed).then(|| format!("node{}", 1 + rng.below(nodes)));
-            let kind = kinds[rng.below(kinds.len() as u64) as usize];
+            let via = if rng.below(100) < routed {
+                Some(format!("node{}", 1 + rng.below(nodes)))
+            } else {
+                None
+            };
+            let kind = pick(rng, &kinds);
             *request = PlanRequest { via, ..plan_request(kind, number) };
             if has_ttls && !kind.is_on_accounts() && rng.below(4) == 0 {
                 request.key = EXPIRING.to_owned();
@@ -123,9 +128,10 @@ impl TransactionClients {
         let mut request =
             KeyRequest::transaction(transaction.clone(), options).ok_or(Error::NoNodes)?;
         // A plain request has its time to live among its options.
-        request.options.ttl = ttl
-            .filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf))
-            .map(Into::into);
+        request.options.ttl = match kind {
+            TransactionOp::Put | TransactionOp::PutIf => ttl.map(Into::into),
+            _ => None,
+        };
         let value = || transaction.writes.values().find_map(|write| write.value.clone());
         match (kind, transaction.conditions.values().next()) {
             (TransactionOp::Get, _) => request.action = KeyAction::Get,
@@ -160,8 +166,9 @@ impl TransactionClients {
         let other = &keys[((first + 1 + rng.below(KEYS - 1)) % KEYS) as usize];
         let some_more: Vec<_> =
             keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned().collect();
-        let as_seen = |key: &Key| {
-            (key.clone(), self.seen.get(key).cloned().map_or(Condition::Absent, Condition::Value))
+        let as_seen = |key: &Key| match self.seen.get(key) {
+            Some(value) => (key.clone(), Condition::Value(value.clone())),
+            None => (key.clone(), Condition::Absent),
         };
         let put = |key: &Key| (key.clone(), KeyWrite::put(value_of(number).as_bytes().into(), ttl));
         let add = |key: &Key, amount: i64| match balance(self.seen.get(key)) + amount {
@@ -242,13 +249,15 @@ impl TransactionClients {
         }
 
         let transaction = &request.transaction;
-        self.judged_commits += u64::from(
-            end.is_some() && !transaction.writes.is_empty() && transaction.keys().len() > 1,
-        );
+        if end.is_some() && !transaction.writes.is_empty() && transaction.keys().len() > 1 {
+            self.judged_commits += 1;
+        }
         match (request.kind, end) {
             (TransactionOp::Audit, Some(end)) => {
                 let sum: i64 = found.iter().map(|value| balance(value.as_ref())).sum();
-                self.wrong_sum = self.wrong_sum.or((sum != 0).then_some((end, sum)));
+                if sum != 0 && self.wrong_sum.is_none() {
+                    self.wrong_sum = Some((end, sum));
+                }
             }
             (kind, _) if kind.is_on_accounts() => {}
             _ => self
@@ -259,41 +268,35 @@ impl TransactionClients {
         }
     }
 
-    /// Returns a violation, with its time.
-    pub fn check(&self) -> Option<Violation> {
+    /// Judges the audits, and then the history of each period.
+    pub fn check(&self) -> Result<(), Violation> {
         if let Some((at, sum)) = self.wrong_sum {
-            return Some(
-                Violation::new(
-                    Invariant::Kv15,
-                    "a read of all accounts",
-                    format!("the sum {sum}"),
-                    0,
-                )
-                .happened_at(at),
-            );
+            let found = format!("the sum {sum}");
+            let violation = Violation::new(Invariant::Kv15, "a read of all accounts", found, 0);
+            return Err(violation.happened_at(at));
         }
-        self.histories.iter().find_map(|(period, ended)| {
-            let open =
-                self.open.values().filter(|request| request.is_judged && request.period == *period);
-            let open = open.filter(|request| !request.kind.is_on_accounts());
-            let history: Vec<_> = ended
-                .iter()
-                .cloned()
-                .chain(open.map(|request| observed(request, &[], None)))
-                .collect();
-            let anomaly = find_isolation_anomaly(&history)?;
-            let times = anomaly
+
+        for (period, ended) in &self.histories {
+            let mut history = ended.clone();
+            for request in self.open.values() {
+                if request.is_judged && request.period == *period && !request.kind.is_on_accounts()
+                {
+                    history.push(observed(request, &[], None));
+                }
+            }
+
+            let Some(anomaly) = find_isolation_anomaly(&history) else { continue };
+            let last = anomaly
                 .transactions()
                 .into_iter()
-                .map(|index| history[index].end.unwrap_or(history[index].start));
-            let violation = Violation::new(
-                Invariant::Kv15,
-                "the history of the registers",
-                anomaly,
-                "a serial order",
-            );
-            Some(violation.happened_at(Time(times.max()?)))
-        })
+                .map(|index| history[index].end.unwrap_or(history[index].start))
+                .max()
+                .expect("an anomaly has a transaction");
+            let subject = "the history of the registers";
+            let violation = Violation::new(Invariant::Kv15, subject, anomaly, "a serial order");
+            return Err(violation.happened_at(Time(last)));
+        }
+        Ok(())
     }
 }
 
@@ -304,8 +307,10 @@ fn observed(
     end: Option<Time>,
 ) -> ObservedTransaction {
     let Transaction { conditions, reads, writes } = &request.transaction;
-    let index =
-        |key: &Key| request.keys.iter().position(|known| known == key).unwrap_or_default() as u64;
+    let index = |key: &Key| {
+        let position = request.keys.iter().position(|known| known == key);
+        position.expect("a transaction uses only the keys of its request") as u64
+    };
     let expected = conditions.iter().map(|(key, condition)| match condition {
         Condition::Value(value) => (key, Some(value)),
         _ => (key, None),

@@ -18,6 +18,7 @@ use kvsim_sim::api::{
 use kvsim_sim::cluster::Cluster;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
+use super::draw::pick;
 use super::history::judge_keys;
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
 use crate::watcher::Watch;
@@ -29,7 +30,7 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     limits.frame_bytes = limits.frame_bytes.max(limits.page_keys * MAX_KEY_BYTES);
 
     let keys = 1 + rng.below(3);
-    let routed = [0, 30, 100][rng.below(3) as usize];
+    let routed = pick(rng, &[0, 30, 100]);
     // Each seed leaves out some kinds. Without plain writes, for example, fewer outcomes are
     // indeterminate.
     let kinds: Vec<HotOp> =
@@ -42,7 +43,7 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
         if rng.below(4) == 0 {
             continue;
         }
-        let kind = kinds[rng.below(kinds.len() as u64) as usize];
+        let kind = pick(rng, &kinds);
         let name = match kind {
             _ if has_ttls && rng.below(4) == 0 => EXPIRING,
             HotOp::Increment => "counter",
@@ -51,7 +52,11 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
         request.key = format!("{name}{}", rng.below(keys));
         request.level = Level::Quorum;
         request.op = PlanOp::Hot(kind, number);
-        request.via = (rng.below(100) < routed).then(|| format!("node{}", 1 + rng.below(nodes)));
+        request.via = if rng.below(100) < routed {
+            Some(format!("node{}", 1 + rng.below(nodes)))
+        } else {
+            None
+        };
     }
 }
 
@@ -66,7 +71,7 @@ pub(super) fn is_hot(key: &str) -> bool {
 /// client their expiry.
 pub(super) fn ttl_of(key: &str, number: u64) -> Option<Duration> {
     let ms = [1, 20, 300, 0][number as usize % 4];
-    (expires(key) && ms > 0).then(|| Duration::from_millis(ms))
+    if expires(key) && ms > 0 { Some(Duration::from_millis(ms)) } else { None }
 }
 
 /// Returns true for a key whose values may expire.
@@ -122,10 +127,14 @@ impl Periods {
         if period > cluster.now() {
             return name.to_owned();
         }
-        if !self.0.contains(&period) {
-            self.0.push(period);
-        }
-        format!("{name}p{}", self.0.iter().position(|known| *known == period).unwrap_or_default())
+        let index = match self.0.iter().position(|known| *known == period) {
+            Some(index) => index,
+            None => {
+                self.0.push(period);
+                self.0.len() - 1
+            }
+        };
+        format!("{name}p{index}")
     }
 }
 
@@ -162,7 +171,7 @@ impl HotClients {
             _ => action.clone(),
         };
         let period = cluster.linearizable_since();
-        let ttl = ttl_of(&key, number).filter(|_| action.value().is_some());
+        let ttl = if action.value().is_some() { ttl_of(&key, number) } else { None };
         let options = &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() };
         let id = cluster.start(KeyRequest::new(key.as_bytes(), action, options)?)?;
         self.on_start(id, key, &recorded, (cluster.now(), period))?;
@@ -205,7 +214,9 @@ impl HotClients {
             Err(Error::ConditionFailed { found, .. }) => found.clone(),
             Ok(OpReport::Committed(_)) | Err(_) => None,
         };
-        self.seen.extend(seen.clone().map(|seen| (request.key.clone(), seen)));
+        if let Some(seen) = &seen {
+            self.seen.insert(request.key.clone(), seen.clone());
+        }
 
         let is_refused = matches!(answer, Err(Error::ConditionFailed { .. }));
         let has_failed =

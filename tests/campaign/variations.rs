@@ -86,15 +86,15 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
 
 /// Sends most requests to the key of the first one.
 fn heat_one_key(plan: &mut SeedPlan, rng: &mut Rng) {
-    let mut requests = plan
-        .steps
-        .iter_mut()
-        .filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
+    let mut requests = requests_mut(plan);
     let Some(hot) = requests.next() else { return };
-    // Only some keys may be deleted or expire.
-    let suits = |request: &PlanRequest| matches!(request.op, PlanOp::Get | PlanOp::Put(_, None));
-    for request in requests.filter(|request| suits(request) && rng.below(8) > 0) {
-        (request.key, request.level) = (hot.key.clone(), hot.level);
+    for request in requests {
+        // Only some keys may be deleted or expire.
+        let suits = matches!(request.op, PlanOp::Get | PlanOp::Put(_, None));
+        if suits && rng.below(8) > 0 {
+            request.key = hot.key.clone();
+            request.level = hot.level;
+        }
     }
 }
 
@@ -107,7 +107,9 @@ fn slow_down_network(plan: &mut SeedPlan, rng: &mut Rng) {
         let heals =
             matches!(step, PlanStep::Nemesis(NemesisOp::Heal(HealScope::All | HealScope::Network)));
         steps.push(step);
-        steps.extend(heals.then(|| slow.clone()));
+        if heals {
+            steps.push(slow.clone());
+        }
     }
     plan.steps = steps;
 }
@@ -120,7 +122,7 @@ fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
         PlanStep::Advance(gap) if *gap < LONGEST_GAP => Some(gap),
         _ => None,
     });
-    let gaps: Vec<_> = gaps.into_iter().collect();
+    let gaps: Vec<_> = gaps.collect();
     let planned_us: u64 = gaps.iter().map(|gap| gap.as_micros()).sum();
     for gap in gaps {
         *gap = Duration::from_micros(gap.as_micros() * wanted_us / planned_us.max(1));
@@ -130,7 +132,7 @@ fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
 /// Makes the nodes busy. A plan sends 50 to 5,000 requests per second, so some seeds are overloaded
 /// and others are not.
 fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
-    let ms = |ms: u64| Duration::from_millis(ms);
+    let ms = Duration::from_millis;
     let usual = Capacity::new(pick(rng, &[200, 1_000, 5_000, 20_000]));
     let service = pick(rng, &ServiceTime::ALL);
     // An entry takes about a millisecond.
@@ -171,8 +173,9 @@ fn remove_pair(plan: &mut SeedPlan, rng: &mut Rng) {
         return;
     }
 
-    let nodes =
-        Vec::from([(); 2].map(|()| staying.remove(rng.below(staying.len() as u64) as usize)));
+    let first = staying.remove(rng.below(staying.len() as u64) as usize);
+    let second = staying.remove(rng.below(staying.len() as u64) as usize);
+    let nodes = vec![first, second];
     let kills = nodes.iter().map(|node| NemesisOp::Kill { node: node.clone(), power_loss: false });
     let start: Vec<PlanStep> =
         [NemesisOp::Heal(HealScope::All)].into_iter().chain(kills).map(PlanStep::Nemesis).collect();
@@ -329,8 +332,9 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
 
     let hints = &mut plan.config.hints;
     hints.capacity = if only == Mechanism::Hints { usize::MAX } else { 0 };
-    (hints.max_bytes, hints.max_bytes_per_target, hints.ttl) =
-        (usize::MAX, usize::MAX, LONGER_THAN_A_RUN);
+    hints.max_bytes = usize::MAX;
+    hints.max_bytes_per_target = usize::MAX;
+    hints.ttl = LONGER_THAN_A_RUN;
 
     plan.steps.retain(|step| {
         operations(step).iter().all(|op| match only {
@@ -341,11 +345,7 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     });
 
     // The gets become puts, so that the seed keeps its number of operations.
-    let requests = plan
-        .steps
-        .iter_mut()
-        .filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
-    for (value, PlanRequest { op, .. }) in (FIRST_UNUSED_VALUE..).zip(requests) {
+    for (value, PlanRequest { op, .. }) in (FIRST_UNUSED_VALUE..).zip(requests_mut(plan)) {
         if *op == PlanOp::Get && only != Mechanism::ReadRepair {
             *op = PlanOp::Put(value, None);
         }
@@ -361,6 +361,13 @@ fn defeats_hints(op: &NemesisOp) -> bool {
 
 pub(super) fn first_nodes(plan: &SeedPlan) -> Vec<String> {
     (1..=plan.config.nodes).map(|number| format!("node{number}")).collect()
+}
+
+fn requests_mut(plan: &mut SeedPlan) -> impl Iterator<Item = &mut PlanRequest> {
+    plan.steps.iter_mut().filter_map(|step| match step {
+        PlanStep::Request(request) => Some(request),
+        _ => None,
+    })
 }
 
 /// Returns the faults and admin commands of a step.

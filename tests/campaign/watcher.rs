@@ -107,7 +107,8 @@ pub trait Watch {
 
 impl Watch for Cluster {
     fn watch(&mut self, on: bool) {
-        let watcher = on.then(|| Box::new(Watcher::new(&self.world_view())) as Box<dyn Observer>);
+        let watcher: Option<Box<dyn Observer>> =
+            if on { Some(Box::new(Watcher::new(&self.world_view()))) } else { None };
         self.rig().replace_observer(watcher);
     }
 
@@ -124,8 +125,8 @@ impl Watch for Cluster {
     }
 
     fn linearizable_since(&self) -> Time {
-        watcher_of(self)
-            .map_or(Time::NEVER, |watcher| watcher.linearizable_since(&self.world_view()))
+        let Some(watcher) = watcher_of(self) else { return Time::NEVER };
+        watcher.linearizable_since(&self.world_view())
     }
 
     fn is_damaged(&self, node: NodeId) -> bool {
@@ -206,9 +207,11 @@ struct Watcher {
 impl Watcher {
     /// Returns a watcher that takes the present state of the world for right.
     fn new(world: &WorldView) -> Watcher {
-        let (election_history, floor_history) =
-            (ElectionHistory::new(world), FloorHistory::new(world));
-        let mut watcher = Watcher { election_history, floor_history, ..Watcher::default() };
+        let mut watcher = Watcher {
+            election_history: ElectionHistory::new(world),
+            floor_history: FloorHistory::new(world),
+            ..Watcher::default()
+        };
         watcher.floor_history.on_cleared(world.topology.record().cleared_before);
         watcher.moves.insert(world.topology.record());
         for &node in world.hosts.ids() {

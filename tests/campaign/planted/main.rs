@@ -162,8 +162,10 @@ fn each_bug_is_caught_by_its_check() {
             Search::Test(name) => ("test", in_test(bug, name)),
         };
 
-        let seeds =
-            median(&found.seeds).map_or_else(|| "-".to_owned(), |median| median.to_string());
+        let seeds = match median(&found.seeds) {
+            Some(median) => median.to_string(),
+            None => "-".to_owned(),
+        };
         let others: Vec<String> =
             found.by_others.iter().map(|(name, seeds)| format!("{name} {seeds}")).collect();
         let others = if others.is_empty() {
@@ -210,10 +212,9 @@ fn in_runs(bug: Bug, runs: Runs, green: &mut Green) -> Found {
                 searched.seeds
             ));
         }
-        searched
-            .by_others
-            .into_iter()
-            .for_each(|name| *found.by_others.entry(name).or_default() += 1);
+        for name in searched.by_others {
+            *found.by_others.entry(name).or_default() += 1;
+        }
     }
     found.green = played.len();
     found.wrong.extend(green.play(bug, runs, &played));
@@ -251,12 +252,10 @@ impl Runs {
             Kind::Campaign(profile, ops) => what(run(profile, ops)),
             Kind::Twice(profile, ops) => {
                 let (one, other) = (run(profile, ops), run(profile, ops));
-                match one.hash == other.hash {
-                    true => what(one),
-                    false => vec![Violation::described(
-                        Invariant::Det1,
-                        "played twice, it had two hashes",
-                    )],
+                if one.hash == other.hash {
+                    what(one)
+                } else {
+                    vec![Violation::described(Invariant::Det1, "played twice, it had two hashes")]
                 }
             }
             Kind::Scene(scene) => scene(seed),

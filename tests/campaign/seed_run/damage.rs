@@ -33,14 +33,14 @@ impl SeedRun<'_> {
 
         let names: Vec<String> = self.names().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
-        let sealed = self.cluster.rig().seal_logs().map_err(io::Error::other);
+        let sealed = self.cluster.rig().seal_logs();
         self.say(
             "stop all nodes, flip a bit in every log, and start them with --recover prefix"
                 .to_owned(),
         );
-        let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &names, &keys));
-        let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
-        ensure_none(reopened.map_err(failed_recovery)?)?;
+        sealed.map_err(failed_recovery)?;
+        flip_bits(&*self.disk, &names, &keys).map_err(failed_recovery)?;
+        ensure_none(self.reopen(&keys).map_err(failed_recovery)?)?;
 
         self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
         Ok(())
@@ -176,12 +176,11 @@ fn find_values<'a>(
     keys: &'a BTreeSet<String>,
 ) -> io::Result<DamagedLog<'a>> {
     let mut log = DamagedLog { kept: Vec::new(), damage: LogByte::default() };
-    for path in disk
-        .list(name)?
-        .iter()
-        .filter(|path| path.ends_with(".wal"))
-        .map(|path| format!("{name}/{path}"))
-    {
+    for file in disk.list(name)? {
+        if !file.ends_with(".wal") {
+            continue;
+        }
+        let path = format!("{name}/{file}");
         let bytes = read(disk, &path)?;
         for offset in (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"<last")) {
             if let Some(key) =

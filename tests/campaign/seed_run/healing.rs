@@ -15,7 +15,7 @@ use kvsim_sim::api::{
 };
 use kvsim_sim::cluster::Cluster;
 
-use super::{RunResult, SeedRun, an_error, ensure_none};
+use super::{RunResult, SeedRun, an_error};
 use crate::counted;
 use crate::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
 use crate::transactions::{is_of_transactions, plan_request};
@@ -355,9 +355,10 @@ impl SeedRun<'_> {
             run.clients.open.is_empty() && work(&run.cluster).is_none()
         })?;
         let seconds = timeout.as_micros() / Duration::SECOND.as_micros();
-        ensure_none(
-            work(&self.cluster).map(|work| work.in_context(format!("{seconds} s after healing"))),
-        )
+        match work(&self.cluster) {
+            Some(left) => Err(left.in_context(format!("{seconds} s after healing"))),
+            None => Ok(()),
+        }
     }
 
     /// REP-2: checks that a repair of equal replicas finds nothing.
@@ -432,14 +433,15 @@ impl SeedRun<'_> {
             let is_majority = 2 * level.need(replicas) > replicas;
 
             self.on_every_key(keys, &|cluster, key| cluster.start_put(key, value, &options))?;
-            if can_read && level.need(replicas) == replicas {
+            if !can_read {
+                continue;
+            }
+            if level.need(replicas) == replicas {
                 self.check_listing(keys)?;
             }
-            if can_read {
-                self.read_back(keys, &options, is_majority, Some(value))?;
-                self.on_every_key(keys, &|cluster, key| cluster.start_delete(key, &options))?;
-            }
-            if can_read && level == Level::Quorum {
+            self.read_back(keys, &options, is_majority, Some(value))?;
+            self.on_every_key(keys, &|cluster, key| cluster.start_delete(key, &options))?;
+            if level == Level::Quorum {
                 self.read_back(keys, &options, true, None)?;
             }
         }
@@ -541,10 +543,10 @@ impl SeedRun<'_> {
 
 /// Displays a value as violations name it.
 pub(super) fn shown_value(value: Option<&[u8]>) -> String {
-    value.map_or_else(
-        || "no value".to_owned(),
-        |value| format!("the value '{}'", value.escape_ascii()),
-    )
+    match value {
+        Some(value) => format!("the value '{}'", value.escape_ascii()),
+        None => "no value".to_owned(),
+    }
 }
 
 type KeySet = BTreeSet<String>;

@@ -1,8 +1,6 @@
 //! The end of a run with only one [`Mechanism`]: it alone has to give every replica the newest
 //! version of each key.
 
-use std::collections::BTreeSet;
-
 use kvsim_core::types::{Invariant, Level, Version, Violation};
 use kvsim_sim::api::RequestOptions;
 
@@ -71,7 +69,7 @@ impl SeedRun<'_> {
 
     /// Reads every key at ALL, because a read repairs only the replicas that it asks.
     fn read_every_key(&mut self) -> RunResult {
-        let keys: BTreeSet<String> = self.clients.keys.iter().cloned().collect();
+        let keys = self.clients.keys.clone();
         self.say("get every key --consistency all".to_owned());
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.on_every_key(&keys, &|cluster, key| cluster.start_get(key, &options))?;

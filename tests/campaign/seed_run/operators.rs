@@ -32,19 +32,9 @@ impl SeedRun<'_> {
     /// for that, and would often begin only after the plan has ended.
     pub(super) fn await_detection(&mut self, names: &[String]) {
         let deadline = self.cluster.now() + self.cluster.world_view().belief_bound();
-        let is_unnoticed = |world: &WorldView| {
-            let mut dead = world
-                .hosts
-                .ids()
-                .filter(|id| world.hosts.is_down(**id) && names.contains(&world.hosts.name(**id)));
-            dead.any(|id| {
-                world
-                    .hosts
-                    .agents()
-                    .any(|(observer, _)| world.hosts.is_believed_alive(observer, *id))
-            })
-        };
-        while self.cluster.now() < deadline && is_unnoticed(&self.cluster.world_view()) {
+        while self.cluster.now() < deadline
+            && has_unnoticed_death(&self.cluster.world_view(), names)
+        {
             self.cluster.advance(POLL_INTERVAL);
         }
     }
@@ -68,14 +58,19 @@ impl SeedRun<'_> {
     }
 }
 
+fn has_unnoticed_death(world: &WorldView, names: &[String]) -> bool {
+    let hosts = &world.hosts;
+    let mut dead =
+        hosts.ids().filter(|id| hosts.is_down(**id) && names.contains(&hosts.name(**id)));
+    dead.any(|id| hosts.agents().any(|(observer, _)| hosts.is_believed_alive(observer, *id)))
+}
+
 fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
         (NemesisOp::Join(node, ..), AdminResult::Added(report)) => report.nodes == [node.as_str()],
         (NemesisOp::Leave { nodes, force }, AdminResult::Removed(report)) => {
-            let (removed, named) = (
-                report.nodes.iter().collect::<BTreeSet<_>>(),
-                nodes.iter().collect::<BTreeSet<_>>(),
-            );
+            let removed: BTreeSet<_> = report.nodes.iter().collect();
+            let named: BTreeSet<_> = nodes.iter().collect();
             // A forced removal may have ended a change that took some of its nodes out.
             removed == named || (*force && !removed.is_empty() && removed.is_subset(&named))
         }

@@ -97,7 +97,8 @@ impl SeedRun<'_> {
         // above the future.
         let has_puts = !self.is_skewed();
         if is_near_capacity {
-            load.puts = pick(&mut load.rng, &[1, 4, 4]) * u64::from(has_puts);
+            let puts = pick(&mut load.rng, &[1, 4, 4]);
+            load.puts = if has_puts { puts } else { 0 };
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
             self.say(format!(
@@ -106,7 +107,8 @@ impl SeedRun<'_> {
             self.cluster.rig().set_capacity(Capacity::new(CAPACITY));
             self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
         } else {
-            load.puts = load.rng.below(2) * u64::from(has_puts);
+            let puts = load.rng.below(2);
+            load.puts = if has_puts { puts } else { 0 };
             let ms = pick(&mut load.rng, &LATENCIES_MS);
             // Two gets come in each round trip, so that every get overlaps with others.
             load.gap = Duration::from_millis(ms.max(1));
@@ -160,11 +162,15 @@ impl SeedRun<'_> {
 
         let (fault, end) = load.draw_fault();
         if !fault.is_empty() {
-            fault.into_iter().for_each(|op| _ = self.operate(op));
+            for op in fault {
+                self.operate(op);
+            }
             // Long enough for timeouts, unless that would take too many requests.
             let requests = LONGEST_FAULT.as_micros() / load.gap.as_micros();
             self.send(load, if requests <= MAX_FAULT_REQUESTS { requests } else { WINDOW })?;
-            end.into_iter().for_each(|op| _ = self.operate(op));
+            for op in end {
+                self.operate(op);
+            }
         }
         Ok(())
     }
@@ -276,7 +282,7 @@ impl SteadyLoad {
     /// Returns the steps that begin a fault, and those that end it. It hits the first member, which
     /// has written last.
     fn draw_fault(&mut self) -> (Vec<NemesisOp>, Vec<NemesisOp>) {
-        let (first, others) = (self.members[0].clone(), self.members[1..].to_vec());
+        let first = self.members[0].clone();
         match self.rng.below(6) {
             0 => (
                 vec![NemesisOp::Kill { node: first.clone(), power_loss: false }],
@@ -287,10 +293,9 @@ impl SteadyLoad {
                 (drop(40.0), drop(0.0))
             }
             2 | 3 => {
-                let pause = |node: String| {
-                    (NemesisOp::Fault(Fault::Pause { node: node.clone() }), NemesisOp::Resume(node))
-                };
-                [first].into_iter().chain(others).take(2).map(pause).unzip()
+                let nodes = self.members.iter().take(2).cloned();
+                let pauses = nodes.clone().map(|node| NemesisOp::Fault(Fault::Pause { node }));
+                (pauses.collect(), nodes.map(NemesisOp::Resume).collect())
             }
             _ => (Vec::new(), Vec::new()),
         }
@@ -314,21 +319,20 @@ impl Window {
             ));
         }
 
-        self.requests.iter().find_map(|(kind, count)| {
+        for (kind, count) in &self.requests {
+            let is_plain =
+                matches!(kind, MessageKind::Get | MessageKind::GetVersion | MessageKind::Put);
             let most = match usual {
                 Some(usual) => MARGIN * usual.requests.get(kind).unwrap_or(&0),
-                None if matches!(
-                    kind,
-                    MessageKind::Get | MessageKind::GetVersion | MessageKind::Put
-                ) =>
-                {
-                    u64::MAX
-                }
+                None if is_plain => u64::MAX,
                 None => 0,
             };
-            (*count > most)
-                .then(|| (format!("{count} messages '{}'", kind.name()), format!("at most {most}")))
-        })
+            if *count > most {
+                let found = format!("{count} messages '{}'", kind.name());
+                return Some((found, format!("at most {most}")));
+            }
+        }
+        None
     }
 }
 

@@ -9,7 +9,7 @@ fn fails(is_it: impl Fn(&SeedPlan) -> bool) -> impl Fn(&SeedPlan) -> SeedOutcome
     move |plan| {
         let violation = Violation::described(Invariant::Kv1, "it is gone");
         SeedOutcome {
-            violation: Some(violation).filter(|_| is_it(plan)),
+            violation: if is_it(plan) { Some(violation) } else { None },
             steps: plan.steps.len(),
             ..SeedOutcome::default()
         }
@@ -29,8 +29,8 @@ fn writes(plan: &SeedPlan) -> usize {
 
 /// A plan with what the tests look for.
 fn plan() -> SeedPlan {
-    let plans = (1..).map(|seed| SeedPlan::draw(seed, Profile::Default, Some(6), 200));
-    plans.into_iter().find(|plan| has_kill(plan) && writes(plan) > 20).unwrap()
+    let mut plans = (1..).map(|seed| SeedPlan::draw(seed, Profile::Default, Some(6), 200));
+    plans.find(|plan| has_kill(plan) && writes(plan) > 20).unwrap()
 }
 
 fn shrunk(plan: &SeedPlan, play: &dyn Fn(&SeedPlan) -> SeedOutcome) -> Story {

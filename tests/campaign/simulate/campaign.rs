@@ -137,9 +137,10 @@ impl CampaignConfig {
             (None, None, Some(_)) => 1..=u64::MAX,
             (None, None, None) => 1..=gate.map_or(DEFAULT_SEEDS, |gate| gate.minimum().0),
         };
-        let threads = flags
-            .threads
-            .map_or(std::thread::available_parallelism().map_or(1, NonZero::get), usize::from);
+        let threads = match flags.threads {
+            Some(threads) => usize::from(threads),
+            None => std::thread::available_parallelism().map_or(1, NonZero::get),
+        };
         CampaignConfig {
             seeds,
             duration,
@@ -158,9 +159,8 @@ impl CampaignConfig {
     /// # Errors
     /// Those of [`Story::check`].
     pub fn validate(&self) -> Result<(), String> {
-        self.story
-            .as_ref()
-            .map_or(Ok(()), |story| story.check(&self.whole_plan(*self.seeds.start())))
+        let Some(story) = &self.story else { return Ok(()) };
+        story.check(&self.whole_plan(*self.seeds.start()))
     }
 
     fn plan(&self, seed: u64) -> SeedPlan {
@@ -270,10 +270,11 @@ fn report_failure(
         bar.tick();
         seed_run::play(plan)
     };
-    let shrink = || {
-        shrink::shrink(&plan, violation.invariant, steps, &play, &|| stop.load(Ordering::Relaxed))
+    let is_stopped = || stop.load(Ordering::Relaxed);
+    let story = match &config.story {
+        Some(story) => story.clone(),
+        None => shrink::shrink(&plan, violation.invariant, steps, &play, &is_stopped),
     };
-    let story = config.story.clone().unwrap_or_else(shrink);
     let small = story.part_of(&plan);
     bar.finish_and_clear();
 
@@ -283,7 +284,7 @@ fn report_failure(
     let mut page = TextWriter::new(style);
     report::story(&mut page, style.width, [&plan, &small], &traced);
     report::replay(&mut page, config, seed, &story);
-    if config.story.is_none() && stop.load(Ordering::Relaxed) {
+    if config.story.is_none() && is_stopped() {
         page.line("shrinking was stopped, so fewer steps may be enough");
     }
     out.write_all(&page.into_bytes())

@@ -51,16 +51,14 @@ impl Watcher {
 
         // These are the excuses for an overtaken write; see the caveats of this module.
         let overtaken = self.overtaken.get(&answer.operation);
-        let is_overtaken = || {
-            overtaken
-                .zip(answer.written.as_ref())
-                .is_some_and(|(all, last)| all.contains_key(&last.version))
-        };
-        let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
+        let is_overtaken = overtaken
+            .zip(answer.written.as_ref())
+            .is_some_and(|(all, last)| all.contains_key(&last.version));
+        let times_overtaken = overtaken.map_or(0, BTreeMap::len);
         let half_time = started + world.config.timeout / 2;
         let was_refused_late =
-            || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
-        let was_held_up = || world.faults.clock_set_back > half_time && was_refused_late();
+            overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
+        let was_held_up = world.faults.clock_set_back > half_time && was_refused_late;
 
         let hedges_in_time = world.config.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
         let how = match &answer.outcome {
@@ -77,10 +75,10 @@ impl Watcher {
             }
             _ if self.is_contended(answer.operation) || self.has_missed_its_turn(answer) => return,
             Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
-            Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
+            Ok(Outcome::Indeterminate(_)) if is_overtaken || was_held_up => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_))
-                if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) =>
+                if is_overtaken && times_overtaken > usize::from(MAX_NEW_VERSIONS) =>
             {
                 return;
             }
@@ -175,9 +173,11 @@ impl Watcher {
             0
         };
         *last = world.now;
-        let found = || format!("{MAX_TIMER_BURST} timers in as many microseconds");
-        (*count == MAX_TIMER_BURST)
-            .then(|| Violation::new(Invariant::Av2, "never rests", found(), "a pause").by(&[node]))
+        if *count != MAX_TIMER_BURST {
+            return None;
+        }
+        let found = format!("{MAX_TIMER_BURST} timers in as many microseconds");
+        Some(Violation::new(Invariant::Av2, "never rests", found, "a pause").by(&[node]))
     }
 }
 

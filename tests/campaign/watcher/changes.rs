@@ -71,18 +71,15 @@ impl ChangeTraffic {
             self.open.insert(id, open);
             return None;
         };
-        let waited = world.now.since(std::mem::replace(&mut open.last_sent, world.now));
-        (waited < RESEND_AFTER).then(|| {
-            let [found, expected] =
-                [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
-            Violation::new(
-                Invariant::Av3,
-                format!("sends '{}' again", sent.name()),
-                found,
-                expected,
-            )
-            .by(&[sent.from, sent.to])
-        })
+        let waited = world.now.since(open.last_sent);
+        open.last_sent = world.now;
+        if waited >= RESEND_AFTER {
+            return None;
+        }
+        let subject = format!("sends '{}' again", sent.name());
+        let [found, expected] =
+            [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
+        Some(Violation::new(Invariant::Av3, subject, found, expected).by(&[sent.from, sent.to]))
     }
 
     /// Forgets the last change, except for the nodes that have timed out.
@@ -164,28 +161,24 @@ impl ChangeTraffic {
             {
                 return None;
             }
-            ChangeOutcome::Aborted { silent } => Some(*silent).filter(|node| !has_failed(node))?,
+            ChangeOutcome::Aborted { silent } if has_failed(silent) => return None,
+            ChangeOutcome::Aborted { silent } => *silent,
             ChangeOutcome::Complete(moved) => {
                 *moved.left_out.iter().find(|node| !has_failed(node))?
             }
         };
+        let subject = "the first node calls the second silent";
+        let found = "only answers in time";
         let expected = "a refusal, or no answer within the timeout";
-        Some(
-            Violation::new(
-                Invariant::Av2,
-                "the first node calls the second silent",
-                "only answers in time",
-                expected,
-            )
-            .by(&[leader, node]),
-        )
+        Some(Violation::new(Invariant::Av2, subject, found, expected).by(&[leader, node]))
     }
 }
 
 impl Watcher {
     /// Checks the fence of the newest topology, whose successor `leader` has just committed.
     pub(super) fn check_fence(&self, world: &WorldView, leader: NodeId) -> Option<Violation> {
-        let (topology, epoch) = (world.topology, world.topology.epoch());
+        let topology = world.topology;
+        let epoch = topology.epoch();
         // The answers may have come before the watcher was turned on.
         self.moves.record(Epoch(epoch.0.checked_sub(1)?))?;
         if self.moves.record(epoch.next()).is_none() || self.moves.is_abort(epoch.next()) {
@@ -194,43 +187,36 @@ impl Watcher {
 
         // A forced removal may take away a majority of the old owners.
         let is_forced = !topology.record().dead.is_empty();
-        let sets = topology
-            .moves()
-            .iter()
-            .flat_map(|moved| [Some(&moved.new), (!is_forced).then_some(&moved.old)]);
+        let mut sets = Vec::new();
+        for moved in topology.moves() {
+            sets.push(moved.new.as_slice());
+            if !is_forced {
+                sets.push(moved.old.as_slice());
+            }
+        }
+
         let has_confirmed = |node| self.fenced.get(&node).is_some_and(|fenced| *fenced >= epoch);
         // If owners were given up, all others are enough.
         let is_settled = |node: &NodeId| has_confirmed(*node) || world.is_given_up(*node);
-        let mut sets = sets.flatten().filter(|owners| !owners.as_slice().iter().all(is_settled));
+        let mut unsettled = sets.into_iter().filter(|owners| !owners.iter().all(is_settled));
         let (found, expected) =
-            sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
-        Some(
-            Violation::new(
-                Invariant::Move4,
-                format!("ends the stage of epoch {}", epoch.0),
-                found,
-                expected,
-            )
-            .by(&[leader]),
-        )
+            unsettled.find_map(|owners| minority(owners, "owners fenced", has_confirmed))?;
+        let subject = format!("ends the stage of epoch {}", epoch.0);
+        Some(Violation::new(Invariant::Move4, subject, found, expected).by(&[leader]))
     }
 
     /// Checks that a clear has deleted all that was acknowledged before it `started`.
     pub fn check_clear_covers(&self, world: &WorldView, started: Time) -> Option<Violation> {
         let cleared = world.topology.record().cleared_before;
-        world.hosts.newest_versions(&[]).into_iter().find_map(|(key, held)| {
-            world
-                .acks
-                .newest(&key)
-                .filter(|write| write.version == held && write.at() < started && held > cleared)?;
-            let subject = format!("a clear up to version {cleared}");
-            Some(Violation::new(
-                Invariant::Kv7,
-                subject,
-                format!("an earlier write of {}", shown(&key)),
-                "none",
-            ))
-        })
+        for (key, held) in world.hosts.newest_versions(&[]) {
+            let Some(write) = world.acks.newest(&key) else { continue };
+            if write.version == held && write.at() < started && held > cleared {
+                let subject = format!("a clear up to version {cleared}");
+                let found = format!("an earlier write of {}", shown(&key));
+                return Some(Violation::new(Invariant::Kv7, subject, found, "none"));
+            }
+        }
+        None
     }
 
     /// Checks that no member can acknowledge a write below the clear that has just succeeded.
@@ -261,7 +247,8 @@ impl Watcher {
         };
 
         let is_calm = world.faults.delay_nothing(world.network)
-            && world.network_sound_since().is_some_and(|since| since < started);
+            && world.network_sound_since().is_some_and(|since| since < started)
+            && !world.was_overloaded(silent, started);
         let was_sound = |node| {
             let faults =
                 [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
@@ -269,7 +256,6 @@ impl Watcher {
         };
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;
-        let is_calm = is_calm && !world.was_overloaded(silent, started);
         if is_calm
             && has_peers
             && was_sound(silent)

@@ -31,18 +31,19 @@ impl Watcher {
     /// Checks a node that considers itself elected.
     pub fn on_elected(&mut self, world: &WorldView, node: NodeId, term: u64) {
         let committed = &world.topology.record().voters[..];
-        let own =
-            world.hosts.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
+        let election = world.hosts.agent(node).map(Agent::election);
         // The voters that an appointment replaces have no say in it.
         let newest = Epoch(world.topology.epoch().0 + 1);
-        let is_appointed = world
-            .hosts
-            .agent(node)
-            .and_then(|agent| agent.election().appointment())
+        let is_appointed = election
+            .and_then(|election| election.appointment())
             .is_some_and(|it| it.epoch() > newest);
-        let former = (!is_appointed).then_some(committed);
-        for voters in former.into_iter().chain(own.filter(|voters| Some(*voters) != former)) {
-            self.findings.extend(self.elections.on_elected(node, term, voters));
+        if !is_appointed {
+            self.findings.extend(self.elections.on_elected(node, term, committed));
+        }
+        for voters in election.into_iter().flat_map(voter_sets) {
+            if is_appointed || voters != committed {
+                self.findings.extend(self.elections.on_elected(node, term, voters));
+            }
         }
     }
 
@@ -84,7 +85,10 @@ impl Watcher {
     ) -> Option<StateBefore> {
         let agent = world.hosts.agent(node)?;
         let AgentMessage::Election(message) = message else {
-            return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
+            if !is_damaged {
+                return None;
+            }
+            return Some(StateBefore::DamagedGossip(gossip_state(world, agent)));
         };
         self.election_history.on_receiving(world, node, message);
         let is_from_leader =
@@ -228,17 +232,14 @@ impl Watcher {
         // An epoch from before the watcher was turned on has no record to compare with.
         let is_new =
             self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
-        let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
-        let subject = || format!("has adopted epoch {}", epoch.0);
-        is_wrong.then(|| {
-            Violation::new(
-                Invariant::Ring7,
-                subject(),
-                "an uncommitted topology",
-                "a committed one",
-            )
-            .by(&[node])
-        })
+        if !is_new || self.moves.record(epoch) == Some(replica.topology().record()) {
+            return None;
+        }
+        let subject = format!("has adopted epoch {}", epoch.0);
+        Some(
+            Violation::new(Invariant::Ring7, subject, "an uncommitted topology", "a committed one")
+                .by(&[node]),
+        )
     }
 }
 

@@ -40,12 +40,10 @@ pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<V
         ));
     }
 
-    let work = |node: NodeId| {
-        work_of(world, node, &present, absent).map(|(found, expected)| {
-            Violation::new(Invariant::Av2, world.hosts.name(node), found, expected)
-        })
-    };
-    present.iter().copied().find_map(work)
+    present.iter().find_map(|&node| {
+        let (found, expected) = work_of(world, node, &present, absent)?;
+        Some(Violation::new(Invariant::Av2, world.hosts.name(node), found, expected))
+    })
 }
 
 fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
@@ -62,25 +60,21 @@ pub(crate) fn stale_replica(
     world: &WorldView,
     is_due: impl Fn(Version) -> bool,
 ) -> Option<Violation> {
-    world.hosts.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(
-        |(key, newest)| {
-            let is_stale = |node: &&NodeId| {
-                let Some(replica) = world.hosts.sound_replica(**node) else { return false };
-                match world.hosts.version_at(**node, &key) {
-                    Some(held) => held < newest,
-                    None => replica.knows_deleted(&key, newest).is_none(),
-                }
-            };
-            let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
-            let subject = format!("{}: its copy of {}", world.hosts.name(node), shown(&key));
-            Some(Violation::new(
-                Invariant::Av2,
-                subject,
-                shown_version(world.hosts.version_at(node, &key)),
-                newest,
-            ))
-        },
-    )
+    let mut due =
+        world.hosts.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest));
+    due.find_map(|(key, newest)| {
+        let is_stale = |node: &&NodeId| {
+            let Some(replica) = world.hosts.sound_replica(**node) else { return false };
+            match world.hosts.version_at(**node, &key) {
+                Some(held) => held < newest,
+                None => replica.knows_deleted(&key, newest).is_none(),
+            }
+        };
+        let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
+        let subject = format!("{}: its copy of {}", world.hosts.name(node), shown(&key));
+        let found = shown_version(world.hosts.version_at(node, &key));
+        Some(Violation::new(Invariant::Av2, subject, found, newest))
+    })
 }
 
 /// Returns true if no change or slow commit is in progress, and every node is up, settled and
@@ -159,51 +153,45 @@ fn work_of(
     let replica = process.replica();
     // A sweep may wait for an absent node, and begin again.
     let must_end = |operation| operation != OperationId::BACKGROUND || absent.is_empty();
-    let rules = [
-        (
-            replica.topology_epoch() != world.topology.epoch(),
-            "it at another epoch",
-            "the newest epoch",
-        ),
-        (
-            present.iter().any(|other| !world.hosts.is_believed_alive(node, *other)),
-            "a live node dead in its view",
-            "it alive",
-        ),
-        (replica.is_recovering() && absent.is_empty(), "it recovering", "it restored"),
-        (replica.has_foreign_data(), "keys that it does not own", "them handed over"),
-        (process.node.operations().any(must_end), "an unfinished operation", "none"),
-        (
-            process.node.hints().iter().any(|(target, _)| present.contains(&target)),
-            "undelivered hints",
-            "none",
-        ),
-        (world.slow_until(node) > Some(world.now), "unfinished disk I/O", "none"),
-    ];
-    let broken = rules
-        .into_iter()
-        .find_map(|(is_broken, found, expected)| is_broken.then_some((found, expected)));
-    broken.or_else(|| {
-        is_log_too_long(world, node, replica.store())
-            .then_some(("a log that is mostly garbage", "a merged one"))
-    })
+    if replica.topology_epoch() != world.topology.epoch() {
+        Some(("it at another epoch", "the newest epoch"))
+    } else if present.iter().any(|other| !world.hosts.is_believed_alive(node, *other)) {
+        Some(("a live node dead in its view", "it alive"))
+    } else if replica.is_recovering() && absent.is_empty() {
+        Some(("it recovering", "it restored"))
+    } else if replica.has_foreign_data() {
+        Some(("keys that it does not own", "them handed over"))
+    } else if process.node.operations().any(must_end) {
+        Some(("an unfinished operation", "none"))
+    } else if process.node.hints().iter().any(|(target, _)| present.contains(&target)) {
+        Some(("undelivered hints", "none"))
+    } else if world.slow_until(node) > Some(world.now) {
+        Some(("unfinished disk I/O", "none"))
+    } else if is_log_too_long(world, node, replica.store()) {
+        Some(("a log that is mostly garbage", "a merged one"))
+    } else {
+        None
+    }
 }
 
 /// Returns true if more than half of a log is garbage, apart from its youngest segments.
 fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
     let bytes = store.stats().log_bytes;
     let young = YOUNG_SEGMENTS * u64::from(world.test_options.segment_bytes);
-    let live = || {
-        let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.data_bytes();
-        let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
-        // A floor may have been written once for each range of the ring.
-        let floors = store.floors(&[TokenRange::ALL]).len();
-        let ranges =
-            world.topology.ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
-        (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
-    };
-    // `live` reads the whole store, which the first comparison avoids for a short log.
-    bytes > young && bytes > young + 2 * live()
+    // The rest reads the whole store, which a short log does not need.
+    if bytes <= young {
+        return false;
+    }
+
+    let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.data_bytes();
+    let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
+    // A floor may have been written once for each range of the ring.
+    let mut floors = store.floors(&[TokenRange::ALL]).len();
+    if floors > 0 {
+        floors += world.topology.ranges().filter(|(_, owners)| owners.contains(node)).count();
+    }
+    let live = (data + (floors + CONTROL_RECORDS) * RECORD_BYTES) as u64;
+    bytes > young + 2 * live
 }
 
 /// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to

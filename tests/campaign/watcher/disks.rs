@@ -7,7 +7,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
 use kvsim_sim::cluster::check::disks::written_promises;
 use kvsim_sim::cluster::check::rules::election::VoterPromises;
@@ -18,19 +17,24 @@ use kvsim_sim::cluster::view::WorldView;
 pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Version> {
     let disks: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>> = RefCell::default();
     move |node: NodeId, key: &Key| {
-        let all =
-            |(store, ..): (Store, _, _)| store.versions(&[TokenRange::ALL], None, usize::MAX).0;
-        let read = || world.after_power_loss(node).into_iter().flat_map(all).collect();
-        disks.borrow_mut().entry(node).or_insert_with(read).get(key).copied()
+        let mut disks = disks.borrow_mut();
+        let versions = disks.entry(node).or_insert_with(|| {
+            let Some((store, ..)) = world.after_power_loss(node) else { return BTreeMap::new() };
+            store.versions(&[TokenRange::ALL], None, usize::MAX).0.into_iter().collect()
+        });
+        versions.get(key).copied()
     }
 }
 
 /// Returns the promises on a node's disk. If the last of them is synced, no image has to be opened.
 pub fn promises_on_disk(world: &WorldView, node: NodeId) -> Option<VoterPromises> {
-    let synced = world.hosts.store(node).filter(|store| world.is_synced(node, store.ballot_end()));
-    synced
-        .and_then(written_promises)
-        .or_else(|| world.after_power_loss(node).map(|(_, promises, _)| promises))
+    if let Some(store) = world.hosts.store(node)
+        && world.is_synced(node, store.ballot_end())
+        && let Some(promises) = written_promises(store)
+    {
+        return Some(promises);
+    }
+    world.after_power_loss(node).map(|(_, promises, _)| promises)
 }
 
 /// Returns the epoch of the topology on a node's disk.

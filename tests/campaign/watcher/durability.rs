@@ -108,27 +108,28 @@ impl Watcher {
         let node = envelope.from;
         let request = (envelope.to, envelope.request_id);
 
+        if matches!(reply, Ok(Reply::Done)) {
+            let confirmations = self.confirmed.entry(node).or_default();
+            if world.hosts.sound_replica(node).is_some() {
+                confirmations.has_lost_power = false;
+                if confirmations.has_noticed_damage && !world.hosts.has_lost_vote(node) {
+                    confirmations.was_damaged = false;
+                    confirmations.has_noticed_damage = false;
+                    self.last_loss = world.now;
+                }
+            }
+            // After a `done`, a power loss may take nothing that was confirmed before, whatever the
+            // sync policy.
+            for known in confirmations.keys.values_mut() {
+                known.synced = known.due;
+            }
+            return;
+        }
+
         // One answer can confirm many versions. Each pass borrows the confirmations anew, since
         // `lacks` needs all of `self`.
         loop {
             let confirmations = self.confirmed.entry(node).or_default();
-            if matches!(reply, Ok(Reply::Done)) {
-                if world.hosts.sound_replica(node).is_some() {
-                    confirmations.has_lost_power = false;
-                    if confirmations.has_noticed_damage && !world.hosts.has_lost_vote(node) {
-                        (confirmations.was_damaged, confirmations.has_noticed_damage) =
-                            (false, false);
-                        self.last_loss = world.now;
-                    }
-                }
-                // After a `done`, a power loss may take nothing that was confirmed before, whatever
-                // the sync policy.
-                for known in confirmations.keys.values_mut() {
-                    known.synced = known.due;
-                }
-                return;
-            }
-
             let Some(index) = confirmations.unanswered.iter().position(|(id, ..)| *id == request)
             else {
                 return;
@@ -199,7 +200,8 @@ impl Watcher {
     pub fn on_damage(&mut self, node: NodeId) {
         self.promises.remove(&node);
         let confirmations = self.confirmations(node);
-        (confirmations.was_damaged, confirmations.has_noticed_damage) = (true, false);
+        confirmations.was_damaged = true;
+        confirmations.has_noticed_damage = false;
         for known in confirmations.keys.values_mut() {
             known.due = None;
             known.synced = None;
@@ -286,27 +288,26 @@ impl Watcher {
         self.election_history.forget_leader(node);
         let Some(process) = world.hosts.process(node) else { return };
 
-        let missing = world.acks.acked().filter(|(_, write)| write.at() < process.started).find(
-            |(key, write)| {
-                let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else {
-                    return false;
-                };
-                let owners = world.topology.replicas(key.token());
-                let keeps = |other: &NodeId| {
-                    *other == node || !world.may_have_lost(*other, key, write.version)
-                };
-                self.lacks(world, node, key, (write.version, epoch))
-                    && owners.len() > 1
-                    && owners.as_slice().iter().all(keeps)
-                    && self.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
-            },
-        );
-        let finding = missing.map(|(key, write)| {
-            let subject =
-                format!("counts as restored with the last acknowledged write of {}", shown(key));
-            missing_version(Invariant::Kv1, world, node, subject, key, write.version)
-        });
-        self.findings.extend(finding);
+        for (key, write) in world.acks.acked().filter(|(_, write)| write.at() < process.started) {
+            let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { continue };
+            let owners = world.topology.replicas(key.token());
+            let keeps =
+                |other: &NodeId| *other == node || !world.may_have_lost(*other, key, write.version);
+            if self.lacks(world, node, key, (write.version, epoch))
+                && owners.len() > 1
+                && owners.as_slice().iter().all(keeps)
+                && self.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
+            {
+                let subject = format!(
+                    "counts as restored with the last acknowledged write of {}",
+                    shown(key)
+                );
+                let finding =
+                    missing_version(Invariant::Kv1, world, node, subject, key, write.version);
+                self.findings.push(finding);
+                return;
+            }
+        }
     }
 
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had.
@@ -328,19 +329,13 @@ impl Watcher {
             };
             held.get(*key).copied() < world.acks.due(key) && !world.all_nodes_ever().any(explains)
         });
-        let finding = missing.map(|(key, write)| {
+        if let Some((key, write)) = missing {
             let subject =
                 format!("is removed by force and never had the last write of {}", shown(key));
             let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
-            Violation::new(
-                Invariant::Kv1,
-                subject,
-                found,
-                format!("version {} or newer", write.version),
-            )
-            .by(dead)
-        });
-        self.findings.extend(finding);
+            let expected = format!("version {} or newer", write.version);
+            self.findings.push(Violation::new(Invariant::Kv1, subject, found, expected).by(dead));
+        }
     }
 
     /// HINT-1: checks that the target of a hint that counts as delivered has had its version.

@@ -60,9 +60,10 @@ impl HintTraffic {
         if count > window {
             return Some(finding(format!("{count} in flight"), format!("at most {window}")));
         }
-        let is_alive = world.hosts.is_believed_alive(sent.from, sent.to);
-        (!is_alive)
-            .then(|| finding("a target that it believes dead".to_owned(), "a live one".to_owned()))
+        if world.hosts.is_believed_alive(sent.from, sent.to) {
+            return None;
+        }
+        Some(finding("a target that it believes dead".to_owned(), "a live one".to_owned()))
     }
 
     /// Notes an answer that the keeper is about to handle.
@@ -72,11 +73,8 @@ impl HintTraffic {
         envelope: &Envelope,
         answer: &Result<Reply, Refusal>,
     ) {
-        let (RequestId::Hint { run, id, sent }, Some(process)) =
-            (envelope.request_id, world.hosts.process(envelope.to))
-        else {
-            return;
-        };
+        let RequestId::Hint { run, id, sent } = envelope.request_id else { return };
+        let Some(process) = world.hosts.process(envelope.to) else { return };
         if run != process.node.run() {
             return;
         }
@@ -105,9 +103,10 @@ impl HintTraffic {
 
     /// Checks that `keeper` has sent the hints that this event has made due.
     pub fn after_event(&mut self, world: &WorldView, keeper: NodeId) -> Option<Violation> {
-        std::mem::take(&mut self.due).into_iter().find_map(|(target, named)| {
+        for (target, named) in std::mem::take(&mut self.due) {
             let process = world.hosts.process(keeper)?;
-            let (hints, topology) = (process.node.hints(), process.replica().topology());
+            let hints = process.node.hints();
+            let topology = process.replica().topology();
             if topology.epoch() < named {
                 let found = format!("epoch {}", topology.epoch().0);
                 return Some(
@@ -123,13 +122,17 @@ impl HintTraffic {
                 hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
             let may_pause =
                 self.slow.get(&target).is_some_and(|at| !world.has_passed(*at, MAX_PAUSE));
-            let is_idle =
-                may_send && !may_pause && has_hint && self.sent_to(hints, target).next().is_none();
-            is_idle.then(|| {
-                Violation::new(Invariant::Hint3, "keeps hints", "none in flight", "the next one")
-                    .by(&[keeper, target])
-            })
-        })
+            if may_send && !may_pause && has_hint && self.sent_to(hints, target).next().is_none() {
+                let finding = Violation::new(
+                    Invariant::Hint3,
+                    "keeps hints",
+                    "none in flight",
+                    "the next one",
+                );
+                return Some(finding.by(&[keeper, target]));
+            }
+        }
+        None
     }
 
     /// Returns the times at which the hints in flight to `target` were sent.
@@ -151,10 +154,11 @@ pub(super) fn check_bytes(world: &WorldView, keeper: NodeId) -> Option<Violation
 
 /// Checks the number of hints that `keeper` has.
 pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Violation> {
-    let (kept, capacity) =
-        (world.hosts.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
-    (kept > capacity as u64).then(|| {
-        Violation::new(Invariant::Hint3, "keeps hints", kept, format!("at most {capacity}"))
-            .by(&[keeper])
-    })
+    let kept = world.hosts.process(keeper)?.node.hints().counts().pending;
+    let capacity = world.config.hints.capacity;
+    if kept <= capacity as u64 {
+        return None;
+    }
+    let expected = format!("at most {capacity}");
+    Some(Violation::new(Invariant::Hint3, "keeps hints", kept, expected).by(&[keeper]))
 }

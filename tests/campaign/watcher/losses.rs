@@ -64,6 +64,6 @@ impl Watcher {
 /// Returns true if `topology` removes nodes by force that may have all durable copies of an
 /// acknowledged write.
 fn may_remove_writes(world: &WorldView, topology: &Topology) -> bool {
-    let tolerated = usize::from(world.config.sync == SyncPolicy::Always);
+    let tolerated = if world.config.sync == SyncPolicy::Always { 1 } else { 0 };
     topology.record().dead.len() > tolerated
 }

@@ -47,12 +47,10 @@ impl Watcher {
         // A node past the epoch may have handed it over. One that is down or has lost data is taken
         // at its word, also if a damaged log hides the loss from the node itself.
         let holds = |node| {
-            let is_sound = |replica| {
-                has_version(world, node, key, version)
-                    || is_deleted(replica)
-                    || awaits_copy(replica)
-            };
-            replica_at_epoch(world, node, epoch).is_none_or(is_sound)
+            let Some(replica) = replica_at_epoch(world, node, epoch) else { return true };
+            has_version(world, node, key, version)
+                || is_deleted(replica)
+                || awaits_copy(replica)
                 || world.may_have_lost(node, key, version)
         };
 
@@ -70,11 +68,10 @@ impl Watcher {
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
-        let Some(process) =
-            world.hosts.process(node).filter(|up| up.replica().topology().epoch() == *epoch)
-        else {
+        let Some(process) = world.hosts.process(node) else { return };
+        if process.replica().topology().epoch() != *epoch {
             return;
-        };
+        }
         let on_disk = durable_versions(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy =
@@ -127,11 +124,10 @@ impl Watcher {
         let on_disk = durable_versions(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
-            let Some(write) =
-                world.acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock()))
-            else {
+            let Some(write) = world.acks.newest(&key) else { continue };
+            if write.is_gone(world.latest_clock()) {
                 continue;
-            };
+            }
             let had = |node| write.confirmed().contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a
             // fault, or has it on its disk.
@@ -214,9 +210,10 @@ impl Watcher {
 
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged
         // version is enough.
-        let write = write.filter(|write| {
-            !write.is_gone(world.latest_clock()) && !write.confirmed().is_empty()
-        })?;
+        let write = write?;
+        if write.is_gone(world.latest_clock()) || write.confirmed().is_empty() {
+            return None;
+        }
         let version = world.acks.due(key)?;
         let holds = |node| {
             has_version(world, node, key, version)

@@ -135,10 +135,11 @@ impl Watcher {
                 if let (ChangeOrigin::Operator(Change::Clear(_)), ChangeOutcome::Complete(moved)) =
                     (origin, outcome)
                 {
-                    let missed = self.check_clear_covers(world, started);
-                    let unknown =
-                        self.check_clear_is_known(world).filter(|_| moved.left_out.is_empty());
-                    self.findings.extend(missed.or(unknown));
+                    let mut found = self.check_clear_covers(world, started);
+                    if found.is_none() && moved.left_out.is_empty() {
+                        found = self.check_clear_is_known(world);
+                    }
+                    self.findings.extend(found);
                 }
             }
             Observation::WritingOff(dead) => {

@@ -128,49 +128,54 @@ impl Watcher {
         answer: &ClientAnswer,
         client: &PendingClient,
     ) {
-        let Some(exchange) = self.exchanges.get(&answer.operation).filter(|it| !it.has_steps)
-        else {
+        let Some(exchange) = self.exchanges.get(&answer.operation) else { return };
+        if exchange.has_steps {
             return;
-        };
+        }
 
         if answer.is_update {
-            let subject = format!("ends an update of {}", shown(&client.request.key));
-            let wrong = self.wrong_update(exchange, answer);
-            let finding = wrong.map(|(found, wanted)| {
-                Violation::new(Invariant::Kv14, subject, found, wanted).by(&[client.coordinator])
-            });
-            return self.findings.extend(finding);
+            if let Some((found, expected)) = self.wrong_update(exchange, answer) {
+                let subject = format!("ends an update of {}", shown(&client.request.key));
+                self.findings.push(
+                    Violation::new(Invariant::Kv14, subject, found, expected)
+                        .by(&[client.coordinator]),
+                );
+            }
+            return;
         }
 
-        let wrong_field = || match &answer.outcome {
-            Ok(Outcome::Stored { version, acks, .. }) => {
-                exchange.wrong_stored(answer, *version, acks)
-            }
-            Ok(Outcome::Found { acks, .. }) => {
-                exchange.wrong_found(acks).or_else(|| self.unread_ring(exchange, answer))
-            }
-            Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => {
-                exchange.wrong_error(world, client)
-            }
-            Ok(Outcome::Contended { .. }) => {
-                mismatch("the outcome of an update", "that of a put or a get")
-            }
-            Err(_) => None,
-        };
-        let wrong = self
+        let wrong_field = self
             .wrong_plan(answer, client)
-            .or_else(wrong_field)
+            .or_else(|| match &answer.outcome {
+                Ok(Outcome::Stored { version, acks, .. }) => {
+                    exchange.wrong_stored(answer, *version, acks)
+                }
+                Ok(Outcome::Found { acks, .. }) => {
+                    exchange.wrong_found(acks).or_else(|| self.unread_ring(exchange, answer))
+                }
+                Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => {
+                    exchange.wrong_error(world, client)
+                }
+                Ok(Outcome::Contended { .. }) => {
+                    mismatch("the outcome of an update", "that of a put or a get")
+                }
+                Err(_) => None,
+            })
             .or_else(|| exchange.wrong_existed(answer, client));
-        let found = (wrong.map(|wrong| (Invariant::Kv13, wrong)))
-            .or_else(|| Some((Invariant::Kv14, exchange.wrong_votes(answer)?)))
-            .or_else(|| Some((Invariant::Kv6, wrong_refusal(world, answer, client)?)))
-            .or_else(|| Some((Invariant::Av3, exchange.wrong_cost(world, answer, client)?)));
-        if let Some((invariant, (found, expected))) = found {
-            let subject = format!("answers a client about {}", shown(&client.request.key));
-            self.findings.push(
-                Violation::new(invariant, subject, found, expected).by(&[client.coordinator]),
-            );
-        }
+        let (invariant, (found, expected)) = if let Some(wrong) = wrong_field {
+            (Invariant::Kv13, wrong)
+        } else if let Some(wrong) = exchange.wrong_votes(answer) {
+            (Invariant::Kv14, wrong)
+        } else if let Some(wrong) = wrong_refusal(world, answer, client) {
+            (Invariant::Kv6, wrong)
+        } else if let Some(wrong) = exchange.wrong_cost(world, answer, client) {
+            (Invariant::Av3, wrong)
+        } else {
+            return;
+        };
+        let subject = format!("answers a client about {}", shown(&client.request.key));
+        self.findings
+            .push(Violation::new(invariant, subject, found, expected).by(&[client.coordinator]));
     }
 
     /// Notes a request of an operation, and checks that no timer has sent it without need.
@@ -181,10 +186,11 @@ impl Watcher {
         request: &Request,
     ) -> Option<Violation> {
         let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
-        let (exchange, client) = (
-            self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?,
-            world.client(operation)?,
-        );
+        let exchange = self.exchanges.get_mut(&operation)?;
+        if exchange.has_steps {
+            return None;
+        }
+        let client = world.client(operation)?;
         let was_idle = exchange.requests.len() == exchange.answers.len();
         let question = match request {
             Request::Get { .. } => Question::Value,
@@ -234,16 +240,16 @@ impl Watcher {
         if !is_by_timer || !exchange.is_well(world, client) {
             return None;
         }
-        let (found, expected) = match world.now.since(client.started) {
-            waited if waited < WIDEN_AFTER => (
+        let waited = world.now.since(client.started);
+        let (found, expected) = if waited < WIDEN_AFTER {
+            (
                 format!("a retry after {} us", waited.as_micros()),
                 format!("none before {}", WIDEN_AFTER.as_micros()),
-            ),
-            _ if was_idle => (
-                "a wait for a timer".to_owned(),
-                "none, since every request was answered".to_owned(),
-            ),
-            _ => return None,
+            )
+        } else if was_idle {
+            ("a wait for a timer".to_owned(), "none, since every request was answered".to_owned())
+        } else {
+            return None;
         };
         Some(Violation::new(Invariant::Av3, subject(), found, expected).by(&[sent.from]))
     }
@@ -251,20 +257,19 @@ impl Watcher {
     /// Returns true if an update did not begin at once, or has needed a second ballot, or if a
     /// request was blocked.
     pub(super) fn is_contended(&self, operation: OperationId) -> bool {
-        let is_late =
-            |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
-        self.exchanges.get(&operation).is_some_and(is_late)
+        let Some(exchange) = self.exchanges.get(&operation) else { return false };
+        exchange.prepared > Some(exchange.started) || exchange.has_steps
     }
 
     /// Returns true if an update has had its turn only just before its deadline, and rare branches
     /// have then made the coordinator take all replicas for dead. It has sent nothing, so
     /// [`Watcher::is_contended`] cannot tell.
     pub(super) fn has_missed_its_turn(&self, answer: &ClientAnswer) -> bool {
-        let is_unsent =
-            |exchange: &Exchange| exchange.had_rare_branches && exchange.requests.is_empty();
+        let Some(exchange) = self.exchanges.get(&answer.operation) else { return false };
         answer.is_update
             && answer.outcome.is_ok()
-            && self.exchanges.get(&answer.operation).is_some_and(is_unsent)
+            && exchange.had_rare_branches
+            && exchange.requests.is_empty()
     }
 
     fn wrong_update(&self, exchange: &Exchange, answer: &ClientAnswer) -> Option<Mismatch> {
@@ -383,31 +388,35 @@ impl Exchange {
     ) -> Option<Mismatch> {
         // A replica may answer a repeated prepare with a newer entry. Its first answer counts.
         let mut heard = BTreeSet::new();
-        let is_final =
-            |answer: &_| !matches!(answer, Ok(Reply::Fenced { .. }) | Err(Refusal::Behind { .. }));
-        let first = self
-            .answers
-            .iter()
-            .filter(|(node, of, it)| *of == round && is_final(it) && heard.insert(*node));
-        let votes = first.filter_map(|(node, _, answer)| match answer {
-            Ok(Reply::Value { entry: held, floor, ballot, .. }) if *ballot == entry.version => {
-                let (version, id) =
-                    held.as_ref().map_or((*floor, *floor), |held| (held.version, held.id()));
-                (version <= entry.version).then_some((*node, version, id))
+        let mut votes = Vec::new();
+        for (node, of, answer) in &self.answers {
+            let is_final =
+                !matches!(answer, Ok(Reply::Fenced { .. }) | Err(Refusal::Behind { .. }));
+            if *of != round || !is_final || !heard.insert(*node) {
+                continue;
             }
-            _ => None,
-        });
-        let votes: Vec<(NodeId, Version, Version)> = votes.collect();
-        too_few_votes(&votes.iter().map(|(node, ..)| *node).collect(), sets).or_else(|| {
-            let (.., newest) = votes.iter().max_by_key(|(_, version, _)| *version)?;
-            let before = entry.lineage.as_ref()?.ids().iter().find(|id| **id != entry.version);
-            (before != Some(newest)).then(|| {
-                (
-                    format!("a successor of {}", shown_version(before.copied())),
-                    format!("one of {newest}"),
-                )
-            })
-        })
+            let Ok(Reply::Value { entry: held, floor, ballot, .. }) = answer else { continue };
+            let (version, id) = match held {
+                Some(held) => (held.version, held.id()),
+                None => (*floor, *floor),
+            };
+            if *ballot == entry.version && version <= entry.version {
+                votes.push((*node, version, id));
+            }
+        }
+        if let Some(wrong) = too_few_votes(&votes.iter().map(|(node, ..)| *node).collect(), sets) {
+            return Some(wrong);
+        }
+
+        let (.., newest) = votes.iter().max_by_key(|(_, version, _)| *version)?;
+        let before = entry.lineage.as_ref()?.ids().iter().find(|id| **id != entry.version);
+        if before == Some(newest) {
+            return None;
+        }
+        mismatch(
+            format!("a successor of {}", shown_version(before.copied())),
+            format!("one of {newest}"),
+        )
     }
 
     /// Describes the success of a put or a get at a majority that rests on replies with a higher
@@ -553,7 +562,7 @@ impl Exchange {
         let asked: NodeList = self
             .requests
             .iter()
-            .filter(|it| it.2 != Question::Put)
+            .filter(|(.., question)| *question != Question::Put)
             .map(|(node, ..)| *node)
             .collect();
         let agree = self.versions().all(|(_, it)| self.versions().all(|(_, other)| other == it));
@@ -563,7 +572,10 @@ impl Exchange {
             ClientOp::Get => ("replicas asked", asked.len(), answer.planned.needed.into()),
             _ => return None,
         };
-        (found > most).then(|| (format!("{found} {things}"), format!("at most {most}")))
+        if found <= most {
+            return None;
+        }
+        mismatch(format!("{found} {things}"), format!("at most {most}"))
     }
 }
 
@@ -582,10 +594,8 @@ fn wrong_first_request(
     owners: Replicas,
 ) -> Option<Mismatch> {
     let is_alive = |node: NodeId| world.hosts.is_believed_alive(sent.from, node);
-    let (alive, quorum) = (
-        owners.as_slice().iter().filter(|node| is_alive(**node)).count(),
-        needed(client.request.level, &owners),
-    );
+    let alive = owners.as_slice().iter().filter(|node| is_alive(**node)).count();
+    let quorum = needed(client.request.level, &owners);
     if alive < quorum {
         return mismatch(format!("{alive} live replicas in its view"), quorum);
     }
@@ -609,8 +619,10 @@ fn wrong_refusal(
         .iter()
         .filter(|node| world.hosts.is_believed_alive(client.coordinator, **node))
         .count();
-    (alive >= usize::from(set.need))
-        .then(|| (format!("{alive} live replicas in its view"), format!("fewer than {}", set.need)))
+    if alive < usize::from(set.need) {
+        return None;
+    }
+    mismatch(format!("{alive} live replicas in its view"), format!("fewer than {}", set.need))
 }
 
 /// Returns true if an answer may keep its replica from counting.

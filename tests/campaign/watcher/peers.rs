@@ -54,21 +54,17 @@ impl PeerKnowledge {
             self.marks.insert(from, (run, claim.synced));
         }
         // A node forgets the marks of removed nodes.
-        let is_wrong = seen_in != run
-            && claim.first < seen
-            && !world.hosts.agent(to)?.membership().is_removed(from);
-        is_wrong.then(|| {
-            let [found, seen] = [claim.first, seen]
-                .map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
-            let expected = format!("at least {seen}, as in an earlier run");
-            Violation::new(
-                Invariant::Kv3,
-                "trusts a node",
-                format!("a log that ends at {found}"),
-                expected,
-            )
-            .by(&[to, from])
-        })
+        if seen_in == run
+            || claim.first >= seen
+            || world.hosts.agent(to)?.membership().is_removed(from)
+        {
+            return None;
+        }
+        let [first, seen] =
+            [claim.first, seen].map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
+        let found = format!("a log that ends at {first}");
+        let expected = format!("at least {seen}, as in an earlier run");
+        Some(Violation::new(Invariant::Kv3, "trusts a node", found, expected).by(&[to, from]))
     }
 
     /// Checks a message of an agent that leaves its node, perhaps `by_timer`.
@@ -83,8 +79,9 @@ impl PeerKnowledge {
             AgentMessage::Gossip { .. } => check_self_report(world, node),
             AgentMessage::Election(ElectionMessage::Propose { term, topology, .. }) => {
                 let position = (*term, topology.epoch());
-                self.proposal.take_if(|(last, _)| *last != position);
-                self.proposal.get_or_insert((position, world.now));
+                if self.proposal.is_none_or(|(last, _)| last != position) {
+                    self.proposal = Some((position, world.now));
+                }
                 None
             }
             AgentMessage::Election(ElectionMessage::Heartbeat { term, .. }) if by_timer => {
@@ -95,24 +92,18 @@ impl PeerKnowledge {
                 // heartbeat in the same event.
                 let election = world.hosts.agent(node)?.election();
                 let accepted = election.hard_state().accepted.as_ref()?;
-                self.proposal.filter(|(sent, at)| {
-                    *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at)
-                })?;
+                let (position, sent_at) = self.proposal?;
+                if position != (accepted.term, accepted.topology.epoch()) || is_recent(sent_at) {
+                    return None;
+                }
                 let has_answered = |voter| {
                     voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent)
                 };
                 let mut sets = voter_sets(election);
                 let (found, expected) =
                     sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
-                Some(
-                    Violation::new(
-                        Invariant::Elect3,
-                        format!("goes on leading term {term}"),
-                        found,
-                        expected,
-                    )
-                    .by(&[node]),
-                )
+                let subject = format!("goes on leading term {term}");
+                Some(Violation::new(Invariant::Elect3, subject, found, expected).by(&[node]))
             }
             _ => None,
         }
@@ -151,54 +142,49 @@ impl PeerKnowledge {
         if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
             let found =
                 format!("it {} for {} us", before.name(), world.now.since(since).as_micros());
+            let expected = format!("a suspect for {}", suspicion.as_micros());
             return Some(
-                Violation::new(
-                    Invariant::Mem2,
-                    subject(),
-                    found,
-                    format!("a suspect for {}", suspicion.as_micros()),
-                )
-                .by(&[observer, node]),
+                Violation::new(Invariant::Mem2, subject(), found, expected).by(&[observer, node]),
             );
         }
+        if allowed_before.contains(&before) {
+            return None;
+        }
+        let found = format!("it {} before", before.name());
         let expected =
-            || allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
-        let found = || format!("it {} before", before.name());
-        (!allowed_before.contains(&before)).then(|| {
-            Violation::new(Invariant::Mem6, subject(), found(), expected()).by(&[observer, node])
-        })
+            allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
+        Some(Violation::new(Invariant::Mem6, subject(), found, expected).by(&[observer, node]))
     }
 }
 
 fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
     let process = world.hosts.process(node)?;
     let report = process.agent().membership().self_report(node);
-    let (told, own) = (
-        (report.epoch, report.condition),
-        (process.replica().topology_epoch(), process.replica().condition()),
-    );
+    let told = (report.epoch, report.condition);
+    let own = (process.replica().topology_epoch(), process.replica().condition());
     // A failed log may have recorded only a part of a change.
-    (told != own && world.hosts.is_readable(node)).then(|| {
-        let [found, expected] =
-            [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
-        Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node])
-    })
+    if told == own || !world.hosts.is_readable(node) {
+        return None;
+    }
+    let [found, expected] =
+        [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
+    Some(Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node]))
 }
 
 fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Violation> {
-    let health = |node| Some(world.hosts.agent(leader)?.membership().self_report(node).condition);
+    let membership = world.hosts.agent(leader)?.membership();
+    let health = |node| membership.self_report(node).condition;
     let (node, name, has_cause) = match task {
-        LeaderTask::HandOff(node) => (node, "hand-off", health(node)?.has_foreign_data),
-        LeaderTask::Restore(node) => (node, "restore", health(node)?.recovering),
+        LeaderTask::HandOff(node) => (node, "hand-off", health(node).has_foreign_data),
+        LeaderTask::Restore(node) => (node, "restore", health(node).recovering),
         LeaderTask::Repair | LeaderTask::ReplaceVoters => return None,
     };
-    (!has_cause).then(|| {
-        Violation::new(
-            Invariant::Mem6,
-            format!("begins a {name}"),
-            "a sound node",
-            "one that needs it",
-        )
-        .by(&[leader, node])
-    })
+    if has_cause {
+        return None;
+    }
+    let subject = format!("begins a {name}");
+    Some(
+        Violation::new(Invariant::Mem6, subject, "a sound node", "one that needs it")
+            .by(&[leader, node]),
+    )
 }

@@ -141,18 +141,18 @@ impl Serving {
             // A commit can give these too, so `check_answer` looks at them.
             Refusal::ReadOnly | Refusal::Stopped => return None,
         };
-        let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
-        (!is_true)
-            .then(|| Violation::new(Invariant::Av1, subject(), "no cause", reason).by(&[self.node]))
+        if is_true {
+            return None;
+        }
+        let subject = format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
+        Some(Violation::new(Invariant::Av1, subject, "no cause", reason).by(&[self.node]))
     }
 
     /// Returns true if this is a put at or below both the `named` floor and one that the replica
     /// has.
     fn is_below(&self, world: &WorldView, named: Version) -> bool {
-        let (Some((key, version)), Some(process)) = (&self.put, world.hosts.process(self.node))
-        else {
-            return false;
-        };
+        let Some((key, version)) = &self.put else { return false };
+        let Some(process) = world.hosts.process(self.node) else { return false };
         let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
         let cleared = process.replica().topology().record().cleared_before;
         let own =
@@ -161,22 +161,23 @@ impl Serving {
     }
 
     fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
-        let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else {
-            return None;
-        };
+        let (key, version) = self.put.as_ref()?;
+        let Reply::Stored { newer, .. } = reply else { return None };
         let held = world.hosts.version_at(self.node, key).filter(|held| held > version);
-        let subject = || format!("names the version that hides {version} of {}", shown(key));
-        (*newer != held).then(|| {
-            Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held))
-                .by(&[self.node])
-        })
+        if *newer == held {
+            return None;
+        }
+        let subject = format!("names the version that hides {version} of {}", shown(key));
+        Some(
+            Violation::new(Invariant::Kv10, subject, shown_version(*newer), shown_version(held))
+                .by(&[self.node]),
+        )
     }
 
     /// An empty cache gives no wrong replies, so no other check would notice it.
     fn check_cached(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
-        let (key, Reply::Value { entry: Some(entry), .. }) = (self.read.as_ref()?, reply) else {
-            return None;
-        };
+        let key = self.read.as_ref()?;
+        let Reply::Value { entry: Some(entry), .. } = reply else { return None };
         if !self.fills_cache
             || entry.lineage.is_some()
             || world.hosts.store(self.node)?.cached(key) == entry.value
@@ -198,26 +199,20 @@ impl Serving {
             _ => return None,
         };
         let held = world.hosts.held_of(self.node, key);
+        let held_version = held.map(|(version, _)| version);
+        let describe = |version: Option<Version>| match version {
+            Some(version) => version.to_string(),
+            None => "no version".to_owned(),
+        };
         let (found, expected) = match held {
             Some((version, false)) => {
                 (format!("{version} only staged"), "it in the log".to_owned())
             }
-            _ if sent == held.map(|(version, _)| version) => return None,
-            _ => [sent, held.map(|(version, _)| version)]
-                .map(|version| {
-                    version.map_or_else(|| "no version".to_owned(), |version| version.to_string())
-                })
-                .into(),
+            _ if sent == held_version => return None,
+            _ => (describe(sent), describe(held_version)),
         };
-        Some(
-            Violation::new(
-                Invariant::Kv3,
-                format!("answers a read of {}", shown(key)),
-                found,
-                expected,
-            )
-            .by(&[self.node]),
-        )
+        let subject = format!("answers a read of {}", shown(key));
+        Some(Violation::new(Invariant::Kv3, subject, found, expected).by(&[self.node]))
     }
 }
 
@@ -232,17 +227,21 @@ impl Watcher {
         let serving = self
             .serving
             .take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
-        let wrong = serving.and_then(|serving| match answer {
-            Ok(reply) => {
-                let wrong =
-                    serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
-                wrong
+        if let Some(serving) = serving {
+            let wrong = match answer {
+                Ok(reply) => serving
+                    .check_read(world, reply)
+                    .or_else(|| serving.check_stored(world, reply))
                     .or_else(|| serving.check_cached(world, reply))
-                    .or_else(|| serving.check_served())
+                    .or_else(|| serving.check_served()),
+                Err(refusal) => serving.check_refusal(world, refusal),
+            };
+            if wrong.is_some() {
+                return wrong;
             }
-            Err(refusal) => serving.check_refusal(world, refusal),
-        });
-        wrong.or_else(|| match answer {
+        }
+
+        match answer {
             Ok(Reply::Fenced { epoch, .. }) => self.check_fenced(world, sent.from, *epoch),
             Err(Refusal::Stopped) if fails_reads(world, sent.from) => {
                 self.hit(Probe::ReadFailed, 1);
@@ -252,7 +251,7 @@ impl Watcher {
                 check_log_refusal(world, sent.from, refusal)
             }
             _ => None,
-        })
+        }
     }
 
     fn check_fenced(&mut self, world: &WorldView, node: NodeId, epoch: Epoch) -> Option<Violation> {
@@ -262,10 +261,11 @@ impl Watcher {
         }
         self.fenced.insert(node, epoch);
         let on_disk = epoch_on_disk(world, node)?;
-        let found = || format!("epoch {} on its disk", on_disk.0);
-        (on_disk < epoch).then(|| {
-            Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node])
-        })
+        if on_disk >= epoch {
+            return None;
+        }
+        let found = format!("epoch {} on its disk", on_disk.0);
+        Some(Violation::new(Invariant::Kv2, "confirms a topology", found, epoch.0).by(&[node]))
     }
 }
 
@@ -288,9 +288,13 @@ fn fails_reads(world: &WorldView, node: NodeId) -> bool {
 
 fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {
     let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
-    let failure = world.hosts.wal_error(node).map(|error| error.code() == ErrorCode::DiskFull);
-    let found = failure.map_or("a sound log", describe);
+    let found = match world.hosts.wal_error(node) {
+        Some(error) => describe(error.code() == ErrorCode::DiskFull),
+        None => "a sound log",
+    };
     let named = describe(matches!(refusal, Refusal::ReadOnly));
-    (found != named)
-        .then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
+    if found == named {
+        return None;
+    }
+    Some(Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
 }

@@ -83,10 +83,11 @@ impl FloorHistory {
     ) -> Option<Objection> {
         let reporters: Vec<NodeId> =
             self.clocks.iter().filter(|(_, now)| **now >= time).map(|(id, _)| *id).collect();
-        (reporters.len() < needed || !reporters.contains(&node)).then(|| {
-            let found = format!("{} clocks that have reached {} us", reporters.len(), time.0);
-            (invariant, found, format!("at least {needed}, with that of the receiver"))
-        })
+        if reporters.len() >= needed && reporters.contains(&node) {
+            return None;
+        }
+        let found = format!("{} clocks that have reached {} us", reporters.len(), time.0);
+        Some((invariant, found, format!("at least {needed}, with that of the receiver")))
     }
 
     pub fn on_cleared(&mut self, version: Version) {
@@ -122,17 +123,20 @@ impl Watcher {
     ) -> Option<Objection> {
         let epoch = request.epoch();
         // A leader may act on its commit before it reports it. The report is checked too.
-        let own = || {
-            Some(world.hosts.agent(sender)?.election().committed().record())
-                .filter(|record| record.epoch == epoch)
-        };
-        let is_committed = match (self.moves.record(epoch).or_else(own), request) {
+        let record = self.moves.record(epoch).or_else(|| {
+            let own = world.hosts.agent(sender)?.election().committed().record();
+            if own.epoch == epoch { Some(own) } else { None }
+        });
+        let is_committed = match (record, request) {
             (Some(record), Request::Fence { topology }) => record == topology.record(),
             (Some(_), _) => true,
             (None, _) => self.moves.precedes_chain(epoch),
         };
-        let found = || format!("an uncommitted topology of epoch {}", epoch.0);
-        (!is_committed).then(|| (Invariant::Ring7, found(), "a committed one".to_owned()))
+        if is_committed {
+            return None;
+        }
+        let found = format!("an uncommitted topology of epoch {}", epoch.0);
+        Some((Invariant::Ring7, found, "a committed one".to_owned()))
     }
 
     fn wrong_leader(
@@ -148,14 +152,11 @@ impl Watcher {
             // A deposed leader may still announce a final ring.
             let is_final =
                 self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
-            let announces = is_final && matches!(request, Request::Fence { .. });
-            return (!announces).then(|| {
-                (
-                    Invariant::Elect2,
-                    format!("a change of term {}", change.term),
-                    format!("term {term}"),
-                )
-            });
+            if is_final && matches!(request, Request::Fence { .. }) {
+                return None;
+            }
+            let found = format!("a change of term {}", change.term);
+            return Some((Invariant::Elect2, found, format!("term {term}")));
         }
         let second = self.elections.on_leader(sent.from, term);
         second.map(|_| (Invariant::Elect1, format!("two leaders of term {term}"), "one".to_owned()))
@@ -165,9 +166,11 @@ impl Watcher {
         let epoch = request.epoch();
         let foreign_range = |ranges: &[TokenRange]| {
             let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
-            let found = || format!("a range that it does not own at epoch {}", epoch.0);
-            ends.any(|token| self.owns(to, epoch, token) == Some(false))
-                .then(|| (Invariant::Ring6, found(), "only its own".to_owned()))
+            if !ends.any(|token| self.owns(to, epoch, token) == Some(false)) {
+                return None;
+            }
+            let found = format!("a range that it does not own at epoch {}", epoch.0);
+            Some((Invariant::Ring6, found, "only its own".to_owned()))
         };
         match request {
             Request::Put { key, .. }
@@ -213,14 +216,18 @@ impl Watcher {
             }
             Request::Discard { ranges, .. } => {
                 let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
-                let found = || format!("a range that it owns at epoch {}", epoch.0);
-                ends.any(|token| self.owns(to, epoch, token) == Some(true))
-                    .then(|| (Invariant::Move3, found(), "only others".to_owned()))
+                if !ends.any(|token| self.owns(to, epoch, token) == Some(true)) {
+                    return None;
+                }
+                let found = format!("a range that it owns at epoch {}", epoch.0);
+                Some((Invariant::Move3, found, "only others".to_owned()))
             }
             Request::RaiseFloor { ranges, version, .. } => {
                 let is_first = self.floor_history.raised.entry(*version).or_default().insert(to);
-                let mut unchecked = ranges.iter().filter(|_| is_first);
-                unchecked.find_map(|range| self.early_floor(world, to, epoch, *range, *version))
+                if !is_first {
+                    return None;
+                }
+                ranges.iter().find_map(|range| self.early_floor(world, to, epoch, *range, *version))
             }
             // These only read, or are checked at the receiver.
             Request::Put { .. }
@@ -244,9 +251,11 @@ impl Watcher {
     }
 
     fn not_owned(&self, node: NodeId, epoch: Epoch, key: &Key) -> Option<Objection> {
-        let found = || format!("{} for a node that is no replica at epoch {}", shown(key), epoch.0);
-        (!self.owns(node, epoch, key.token())?)
-            .then(|| (Invariant::Ring6, found(), "one".to_owned()))
+        if self.owns(node, epoch, key.token())? {
+            return None;
+        }
+        let found = format!("{} for a node that is no replica at epoch {}", shown(key), epoch.0);
+        Some((Invariant::Ring6, found, "one".to_owned()))
     }
 
     fn never_raised(&self, mut floors: impl Iterator<Item = Version>) -> Option<Objection> {
@@ -294,14 +303,9 @@ impl Watcher {
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
         let others = world.hosts.ids().filter(|other| !self.written_off.contains(other));
-        others.filter_map(|other| intact(*other)).find_map(|other| {
-            let covered = other
-                .store()
-                .versions(&[range], None, usize::MAX)
-                .0
-                .into_iter()
-                .filter(|(_, it)| *it <= floor);
-            covered.into_iter().find_map(|(key, version)| {
+        for other in others.filter_map(|other| intact(*other)) {
+            let (versions, _) = other.store().versions(&[range], None, usize::MAX);
+            for (key, version) in versions.into_iter().filter(|(_, it)| *it <= floor) {
                 if self.owns(other.id(), epoch, key.token()) == Some(false) {
                     let found = format!(
                         "a copy of {} on {}, a former owner",
@@ -320,16 +324,17 @@ impl Watcher {
                     Some(held) => held < version,
                     None => replica.knows_deleted(&key, version).is_none() && is_lasting(),
                 };
-                lacks.then(|| {
+                if lacks {
                     let found = format!(
                         "{} of {} below the floor {floor}",
                         shown_version(held),
                         shown(&key)
                     );
-                    (Invariant::Kv7, found, version.to_string())
-                })
-            })
-        })
+                    return Some((Invariant::Kv7, found, version.to_string()));
+                }
+            }
+        }
+        None
     }
 }
 
@@ -341,5 +346,8 @@ fn too_many_keys(world: &WorldView, request: &Request) -> Option<Objection> {
         _ => 0,
     };
     let limit = world.test_options.limits.page_keys;
-    (keys > limit).then(|| (Invariant::Av2, format!("{keys} keys"), format!("at most {limit}")))
+    if keys <= limit {
+        return None;
+    }
+    Some((Invariant::Av2, format!("{keys} keys"), format!("at most {limit}")))
 }

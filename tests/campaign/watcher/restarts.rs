@@ -164,11 +164,11 @@ impl Bound {
             Bound::Ballot(key, ballot) => {
                 // A floor that has collected the ballot refuses the same writes.
                 let range = TokenRange::single(key.token());
-                let is_collected = || {
-                    covers(store, &RangeFloor { range, floor: Version::ZERO, promised: *ballot })
-                };
-                (store.key_ballot(key).max(store.floor(key)) < *ballot && !is_collected())
-                    .then(|| format!("the confirmed ballot {ballot} of {}", shown(key)))
+                let floor = RangeFloor { range, floor: Version::ZERO, promised: *ballot };
+                if store.key_ballot(key).max(store.floor(key)) >= *ballot || covers(store, &floor) {
+                    return None;
+                }
+                Some(format!("the confirmed ballot {ballot} of {}", shown(key)))
             }
         }
     }
@@ -226,14 +226,20 @@ impl StoredState {
         }
         // The only node may take back its place in the ring.
         let has_reclaimed = is_alone && after.topology.epoch > self.topology.epoch;
-        let parts = [
-            (after.floors != self.floors, "other floors or promises"),
-            (after.topology != self.topology && !has_reclaimed, "another topology"),
-            (self.votes.is_some_and(|old| old != votes), "another term, vote or accepted topology"),
-            (after.incarnation < self.incarnation, "a lower incarnation"),
-            (self.is_recovering && !after.is_recovering, "no sign of its lost data"),
-        ];
-        parts.into_iter().find_map(|(differs, part)| differs.then(|| part.to_owned()))
+        let part = if after.floors != self.floors {
+            "other floors or promises"
+        } else if after.topology != self.topology && !has_reclaimed {
+            "another topology"
+        } else if self.votes.is_some_and(|old| old != votes) {
+            "another term, vote or accepted topology"
+        } else if after.incarnation < self.incarnation {
+            "a lower incarnation"
+        } else if self.is_recovering && !after.is_recovering {
+            "no sign of its lost data"
+        } else {
+            return None;
+        };
+        Some(part.to_owned())
     }
 }
 
@@ -251,16 +257,13 @@ impl Watcher {
         let end = replica.store().written_end();
         let loses_nothing =
             if crash == Crash::Kill { end.is_some() } else { world.is_synced(node, end) };
-        promises.whole = loses_nothing.then(|| StoredState::capture(world, node)).flatten();
+        promises.whole = if loses_nothing { StoredState::capture(world, node) } else { None };
     }
 
     /// Checks the state with which a process has started.
     pub fn check_recovered_state(&mut self, world: &WorldView, node: NodeId) {
-        let (Some(process), Some(promises)) =
-            (world.hosts.process(node), self.promises.get_mut(&node))
-        else {
-            return;
-        };
+        let Some(process) = world.hosts.process(node) else { return };
+        let Some(promises) = self.promises.get_mut(&node) else { return };
         let votes = promises_in_memory(process.agent());
         let mut found = recount(world, node);
         let cleared = world.topology.record().cleared_before;
@@ -271,13 +274,13 @@ impl Watcher {
         if let Some(before) = promises.whole.take()
             && let Some(after) = StoredState::capture(world, node)
         {
-            let difference = before.difference(&after, votes, world.hosts.ids().len() == 1);
-            let expected = "its state from before the crash";
-            found.extend(
-                difference.map(|it| {
-                    Violation::new(Invariant::Wal3, "restarts", it, expected).by(&[node])
-                }),
-            );
+            if let Some(difference) = before.difference(&after, votes, world.hosts.ids().len() == 1)
+            {
+                let expected = "its state from before the crash";
+                found.push(
+                    Violation::new(Invariant::Wal3, "restarts", difference, expected).by(&[node]),
+                );
+            }
             self.hit(Probe::WholeStateCompared, 1);
         }
         self.findings.extend(found);

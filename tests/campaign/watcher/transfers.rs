@@ -103,15 +103,18 @@ impl Expected {
                     _ => (Vec::new(), false),
                 };
                 let is_complete = listed.len() == next.len() || (more && !listed.is_empty());
-                let is_right =
-                    next.starts_with(&listed) && listed.len() <= page_keys && is_complete;
+                if next.starts_with(&listed) && listed.len() <= page_keys && is_complete {
+                    return None;
+                }
                 let keys = |page: &[(Key, Version)]| list(page.iter().map(|(key, _)| key));
-                (!is_right)
-                    .then(|| (Invariant::Move2, keys(&listed), format!("a page of {}", keys(next))))
+                Some((Invariant::Move2, keys(&listed), format!("a page of {}", keys(next))))
             }
             Expected::Reply(invariant, expected) => {
                 let found = describe(reply);
-                (found != *expected).then(|| (*invariant, found, expected.clone()))
+                if found == *expected {
+                    return None;
+                }
+                Some((*invariant, found, expected.clone()))
             }
             Expected::Promise(_) => None,
         }
@@ -141,12 +144,12 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
         Request::Drop { deleted, .. } => {
             let mut dropped = 0;
             for (key, floor) in deleted {
-                let entry = world.hosts.entry_at(node, key)?;
+                let Some(entry) = world.hosts.entry_at(node, key)? else { continue };
                 // An intent would bring the key back too, even beside no value.
-                let has_value = |entry: &Entry| entry.value.is_some() || entry.intent().is_some();
-                dropped += u64::from(
-                    entry.is_some_and(|entry| has_value(&entry) && entry.version <= *floor),
-                );
+                let has_value = entry.value.is_some() || entry.intent().is_some();
+                if has_value && entry.version <= *floor {
+                    dropped += 1;
+                }
             }
             (Invariant::Stat1, Reply::Dropped { dropped })
         }
@@ -181,10 +184,11 @@ fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option
     let mut bytes = 0;
     let mut fresh = 0;
     let mut fresh_bytes = 0;
-    for (key, entry) in
-        entries.iter().filter(|(key, entry)| replica.knows_deleted(key, entry.version).is_none())
-    {
-        let Some(value) = entry.value.as_ref().filter(|_| !key.is_hidden()) else { continue };
+    for (key, entry) in entries {
+        let Some(value) = &entry.value else { continue };
+        if key.is_hidden() || replica.knows_deleted(key, entry.version).is_some() {
+            continue;
+        }
         let size = (key.bytes().len() + value.len()) as u64;
         arrived += 1;
         bytes += size;
@@ -220,7 +224,7 @@ fn describe(reply: &Reply) -> String {
 }
 
 fn describe_groups(counts: impl Iterator<Item = u64>) -> String {
-    format!("groups of {:?} keys", counts.into_iter().collect::<Vec<_>>())
+    format!("groups of {:?} keys", counts.collect::<Vec<_>>())
 }
 
 fn list<'a>(keys: impl Iterator<Item = &'a Key>) -> String {

@@ -84,11 +84,10 @@ impl Watcher {
         let Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })) = &envelope.body else {
             return;
         };
-        let Some(process) =
-            world.hosts.process(envelope.to).filter(|it| !it.is_late(envelope.request_id))
-        else {
+        let Some(process) = world.hosts.process(envelope.to) else { return };
+        if process.is_late(envelope.request_id) {
             return;
-        };
+        }
         if let Some(task) = process.node.task_of(&envelope.request_id) {
             self.check_entry(world, envelope.from, task.key(), entry);
         }

@@ -107,8 +107,8 @@ impl ElectionHistory {
         if prospective <= state.term {
             return Some((format!("term {}", state.term), format!("one below {prospective}")));
         }
-        if let Some(accepted) =
-            state.accepted.as_ref().filter(|accepted| accepted.position() > newest)
+        if let Some(accepted) = &state.accepted
+            && accepted.position() > newest
         {
             return Some(behind(newest, accepted.position()));
         }
@@ -120,8 +120,10 @@ impl ElectionHistory {
             .get(&voter)
             .is_some_and(|(led, at)| *led == state.term && is_recent(*at));
         // A newer term ends that of the leader.
-        (term <= state.term && (hears || election.is_leader()))
-            .then(|| (format!("a live leader of term {}", state.term), "none".to_owned()))
+        if term <= state.term && (hears || election.is_leader()) {
+            return Some((format!("a live leader of term {}", state.term), "none".to_owned()));
+        }
+        None
     }
 }
 
@@ -150,10 +152,10 @@ impl Watcher {
         match message {
             ElectionMessage::PreVoteRequest { .. } => {
                 history.forget_leader(from);
-                let is_voter = voter_sets(election).any(|voters| voters.contains(&from));
-                (!is_voter).then(|| {
-                    wrong(Invariant::Elect3, ("a non-voter".to_owned(), "a voter".to_owned()))
-                })
+                if voter_sets(election).any(|voters| voters.contains(&from)) {
+                    return None;
+                }
+                Some(wrong(Invariant::Elect3, ("a non-voter".to_owned(), "a voter".to_owned())))
             }
             ElectionMessage::PreVoteAnswer { prospective, granted: true, .. } => {
                 history.pre_votes.entry((*prospective, to)).or_default().insert(from);
@@ -182,8 +184,10 @@ impl Watcher {
                 let (accepted_in, epoch) = promises_on_disk(world, from)?.accepted?;
                 let accepted = TopologyOrder { term: accepted_in, epoch };
                 // The winner's first proposal may arrive while the vote is being synced.
-                (accepted_in < *term && accepted > named)
-                    .then(|| wrong(Invariant::Elect1, behind(named, accepted)))
+                if accepted_in < *term && accepted > named {
+                    return Some(wrong(Invariant::Elect1, behind(named, accepted)));
+                }
+                None
             }
             ElectionMessage::Progress { newest, .. } => {
                 history.acceptances.entry(*newest).or_default().insert(from);
@@ -241,14 +245,19 @@ impl Watcher {
         }
 
         let old = self.former_voters(record)?;
-        (former != old).then(|| (format!("{} former voters", former.len()), old.len().to_string()))
+        if former == old {
+            return None;
+        }
+        Some((format!("{} former voters", former.len()), old.len().to_string()))
     }
 
     /// Returns the voters that `record` replaces, unless they stay or it is committed already.
     fn former_voters(&self, record: &TopologyRecord) -> Option<&[NodeId]> {
         let before = self.moves.record(Epoch(record.epoch.0.checked_sub(1)?))?;
-        (self.moves.record(record.epoch).is_none() && before.voters != record.voters)
-            .then_some(&before.voters)
+        if self.moves.record(record.epoch).is_some() || before.voters == record.voters {
+            return None;
+        }
+        Some(&before.voters)
     }
 
     /// Checks that enough voters have accepted a topology that the `leader` of `term` takes for
@@ -280,15 +289,8 @@ impl Watcher {
         let mut sets = [Some(&record.voters[..]), self.former_voters(record)].into_iter().flatten();
         let (found, expected) =
             sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
-        Some(
-            Violation::new(
-                Invariant::Elect1,
-                format!("commits epoch {} in term {term}", epoch.0),
-                found,
-                expected,
-            )
-            .by(&[leader]),
-        )
+        let subject = format!("commits epoch {} in term {term}", epoch.0);
+        Some(Violation::new(Invariant::Elect1, subject, found, expected).by(&[leader]))
     }
 
     /// Checks a node that a pre-vote has made a candidate.
@@ -308,10 +310,8 @@ impl Watcher {
             |voter| voter == candidate || granted.is_some_and(|voters| voters.contains(&voter));
         let (found, expected) =
             voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
-        Some(
-            Violation::new(Invariant::Elect3, format!("campaigns in term {term}"), found, expected)
-                .by(&[candidate]),
-        )
+        let subject = format!("campaigns in term {term}");
+        Some(Violation::new(Invariant::Elect3, subject, found, expected).by(&[candidate]))
     }
 }
 
@@ -334,8 +334,12 @@ pub(super) fn minority(
     things: &str,
     agrees: impl Fn(NodeId) -> bool,
 ) -> Option<Mismatch> {
-    let (found, all) = (voters.iter().filter(|voter| agrees(**voter)).count(), voters.len());
-    (found * 2 <= all).then(|| (format!("{found} of {all} {things}"), (all / 2 + 1).to_string()))
+    let found = voters.iter().filter(|voter| agrees(**voter)).count();
+    let all = voters.len();
+    if found * 2 > all {
+        return None;
+    }
+    Some((format!("{found} of {all} {things}"), (all / 2 + 1).to_string()))
 }
 
 fn behind(named: TopologyOrder, accepted: TopologyOrder) -> Mismatch {

@@ -99,31 +99,36 @@ impl CoverageGate {
 
     /// Returns a sentence for each requirement that `totals` miss.
     pub(super) fn lacks(self, totals: &Totals) -> Vec<String> {
-        let short = |what: &str, has: u64, floor: u64| {
-            (has < floor).then(|| format!("{what}: {has} of {floor}"))
-        };
         let (seeds, faults, percent) = self.minimum();
-        let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
-        let probes = short("probes", totals.probes.len() as u64, min_probes);
-        let rare = |probe: Probe, floor: u64| {
-            short(probe.name(), totals.probes.get(&probe).copied().unwrap_or(0), floor)
-        };
-        let lacks = [
+        let hits = |probe: Probe| (probe.name(), totals.probes.get(&probe).copied().unwrap_or(0));
+        let floors = [
             // A seed that cannot be healed may end before its last operation.
-            short("operations", totals.ops(), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
-            short("faults", totals.faults(), faults),
+            (("operations", totals.ops()), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
+            (("faults", totals.faults()), faults),
             // Only these can show a transaction that is not atomic, or not isolated.
-            rare(Probe::JudgedCommit, seeds * COMMITS_PER_SEED),
+            (hits(Probe::JudgedCommit), seeds * COMMITS_PER_SEED),
             // Only these make a leader choose between aborting, waiting and leaving a node out.
-            rare(Probe::SilentAtCopying, seeds / SEEDS_PER_SILENCE),
-            rare(Probe::SilentAtRetiring, seeds / SEEDS_PER_SILENCE),
+            (hits(Probe::SilentAtCopying), seeds / SEEDS_PER_SILENCE),
+            (hits(Probe::SilentAtRetiring), seeds / SEEDS_PER_SILENCE),
             // These reads have to write back to both rings.
-            rare(Probe::UnequalWhileMoving, seeds),
+            (hits(Probe::UnequalWhileMoving), seeds),
             // These crashes leave many keys with exactly a quorum, or with none.
-            rare(Probe::ZoneDown, seeds / SEEDS_PER_LOST_ZONE),
-            probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
+            (hits(Probe::ZoneDown), seeds / SEEDS_PER_LOST_ZONE),
         ];
-        lacks.into_iter().flatten().collect()
+
+        let mut lacks = Vec::new();
+        for ((what, count), floor) in floors {
+            if count < floor {
+                lacks.push(format!("{what}: {count} of {floor}"));
+            }
+        }
+        let probes = totals.probes.len();
+        let min_probes = (Probe::ALL.len() * percent).div_ceil(100);
+        if probes < min_probes {
+            let unmet = totals.unmet().join(", ");
+            lacks.push(format!("probes: {probes} of {min_probes}; never hit: {unmet}"));
+        }
+        lacks
     }
 }
 

@@ -45,7 +45,9 @@ impl Campaign {
     /// Adds the outcome of the next seed.
     pub fn add(&mut self, seed: u64, outcome: SeedOutcome) {
         self.totals.add(&outcome);
-        self.first_undecided = self.first_undecided.or(outcome.is_undecided.then_some(seed));
+        if outcome.is_undecided && self.first_undecided.is_none() {
+            self.first_undecided = Some(seed);
+        }
         self.failed =
             outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
     }

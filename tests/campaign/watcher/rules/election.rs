@@ -23,8 +23,10 @@ pub struct VoterState {
 
 impl fmt::Display for VoterState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let leader =
-            self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("node {}", node.0));
+        let leader = match self.leader.0 {
+            Some(node) => format!("node {}", node.0),
+            None => "nobody".to_owned(),
+        };
         write!(f, "{} (led by {leader}, epoch {} committed)", self.promised, self.committed.0)
     }
 }
@@ -108,12 +110,13 @@ impl ElectionChecker {
         let (term, Epoch(epoch)) = accepted;
         // Term 0 stands for a topology that no leader proposed to this node: it has only learned of
         // the commit.
-        (term > 0 && on_disk.accepted < Some(accepted)).then(|| {
-            let subject = "reports that it accepted a topology";
-            let expected = format!("epoch {epoch} of term {term} or newer");
-            Violation::new(Invariant::Elect1, subject, format!("{on_disk} on its disk"), expected)
-                .by(&[voter])
-        })
+        if term == 0 || on_disk.accepted >= Some(accepted) {
+            return None;
+        }
+        let subject = "reports that it accepted a topology";
+        let found = format!("{on_disk} on its disk");
+        let expected = format!("epoch {epoch} of term {term} or newer");
+        Some(Violation::new(Invariant::Elect1, subject, found, expected).by(&[voter]))
     }
 
     /// Notes that the cluster begins anew, and may use the old terms again.
@@ -184,10 +187,11 @@ impl ElectionChecker {
             return None;
         }
         let first = *self.leaders.entry(term).or_insert(leader);
-        (first != leader).then(|| {
-            Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one")
-                .by(&[first, leader])
-        })
+        if first == leader {
+            return None;
+        }
+        let subject = format!("lead term {term}");
+        Some(Violation::new(Invariant::Elect1, subject, "two leaders", "one").by(&[first, leader]))
     }
 
     /// Checks that a message has not lowered the term of `node`, and has changed nothing if its
@@ -199,23 +203,19 @@ impl ElectionChecker {
         before: &VoterState,
         after: &VoterState,
     ) -> Option<Violation> {
-        let has_fallen = after.promised.term < before.promised.term;
         let is_stale = term < before.promised.term;
-        self.stale += u64::from(is_stale);
-        (has_fallen || (is_stale && before != after)).then(|| {
-            let expected = if is_stale {
-                before.to_string()
-            } else {
-                format!("term {} or later", before.promised.term)
-            };
-            Violation::new(
-                Invariant::Elect2,
-                format!("handles a message of term {term}"),
-                after,
-                expected,
-            )
-            .by(&[node])
-        })
+        if is_stale {
+            self.stale += 1;
+        }
+        let expected = if is_stale && before != after {
+            before.to_string()
+        } else if after.promised.term < before.promised.term {
+            format!("term {} or later", before.promised.term)
+        } else {
+            return None;
+        };
+        let subject = format!("handles a message of term {term}");
+        Some(Violation::new(Invariant::Elect2, subject, after, expected).by(&[node]))
     }
 }
 

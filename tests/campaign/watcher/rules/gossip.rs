@@ -34,12 +34,13 @@ impl GossipChecker {
     ) -> Option<Violation> {
         let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
         let is_wrong = incarnation < last || (incarnation == last && started != last_start);
-        is_wrong.then(|| {
-            let lowest = if started == last_start { "at least" } else { "more than" };
-            let expected = format!("{lowest} {last}, which it announced before");
-            Violation::new(Invariant::Mem3, "announces its incarnation", incarnation, expected)
-                .by(&[node])
-        })
+        if !is_wrong {
+            return None;
+        }
+        let subject = "announces its incarnation";
+        let lowest = if started == last_start { "at least" } else { "more than" };
+        let expected = format!("{lowest} {last}, which it announced before");
+        Some(Violation::new(Invariant::Mem3, subject, incarnation, expected).by(&[node]))
     }
 
     /// MEM-5: checks that `node` has dropped damaged gossip. `before` and `after` are its state and

@@ -50,18 +50,20 @@ impl RebalanceChecker {
 
     /// Returns the ring of these members. Mostly it is shared with the epoch before.
     fn ring_of(&self, members: &[Member], replicas: u8) -> Arc<NaiveRing> {
-        let newest =
-            self.chain.values().next_back().filter(|(record, ..)| record.replicas == replicas);
-        let known = newest.and_then(|(record, ring, next)| {
+        if let Some((record, ring, next)) = self.chain.values().next_back()
+            && record.replicas == replicas
+        {
             if record.members == members {
-                return Some(ring);
+                return Arc::clone(ring);
             }
-            match &record.change {
-                Some((_, coming)) if coming == members => next.as_ref(),
-                _ => None,
+            if let Some((_, coming)) = &record.change
+                && coming == members
+                && let Some(next) = next
+            {
+                return Arc::clone(next);
             }
-        });
-        known.map_or_else(|| Arc::new(NaiveRing::new(members, replicas)), Arc::clone)
+        }
+        Arc::new(NaiveRing::new(members, replicas))
     }
 
     /// Returns the committed topology of an epoch.
@@ -86,11 +88,14 @@ impl RebalanceChecker {
     pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Violation> {
         self.agreed += 1;
         if let Some(known) = self.record(record.epoch) {
-            let subject = || format!("commits epoch {}", record.epoch.0);
-            return (known != record).then(|| {
-                Violation::new(Invariant::Elect1, subject(), "two different topologies", "one")
-                    .by(&[node])
-            });
+            if known == record {
+                return None;
+            }
+            let subject = format!("commits epoch {}", record.epoch.0);
+            return Some(
+                Violation::new(Invariant::Elect1, subject, "two different topologies", "one")
+                    .by(&[node]),
+            );
         }
         if self.precedes_chain(record.epoch) {
             return None;
@@ -104,19 +109,22 @@ impl RebalanceChecker {
 
     /// Returns the owners of a token; `None` if the ring changes at this epoch.
     pub fn stable_owners(&self, epoch: Epoch, token: Token) -> Option<Replicas> {
-        let (_, ring, next) = self.chain.get(&epoch)?;
-        next.is_none().then(|| ring.owners(token))
+        let Some((_, ring, None)) = self.chain.get(&epoch) else { return None };
+        Some(ring.owners(token))
     }
 
     /// Returns the sets of replicas that take writes of a token: the old and the new owners while
     /// its range moves, else one set. An unknown epoch has none.
     pub fn write_sets(&self, epoch: Epoch, token: Token) -> impl Iterator<Item = Replicas> {
-        let rings = self.chain.get(&epoch).map(|(record, ring, next)| {
+        let rings = match self.chain.get(&epoch) {
             // In the last stage only the new owners take writes.
-            let is_retiring = matches!(record.change, Some((Stage::Retiring, _)));
-            [(!is_retiring).then_some(ring), next.as_ref()]
-        });
-        rings.into_iter().flatten().flatten().map(move |ring| ring.owners(token))
+            Some((record, _, next)) if matches!(record.change, Some((Stage::Retiring, _))) => {
+                [None, next.as_ref()]
+            }
+            Some((_, ring, next)) => [Some(ring), next.as_ref()],
+            None => [None, None],
+        };
+        rings.into_iter().flatten().map(move |ring| ring.owners(token))
     }
 
     /// Returns the [write sets](RebalanceChecker::write_sets) of `epoch` and of all later ones.
@@ -128,17 +136,12 @@ impl RebalanceChecker {
     pub fn on_taken(&self, node: NodeId, epoch: Epoch, token: Token) -> Option<Violation> {
         // An unknown epoch has no write sets, so every node would seem to be at fault.
         self.record(epoch)?;
-        let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
-        let subject = || format!("stores a version at epoch {}", epoch.0);
-        (!is_owner).then(|| {
-            Violation::new(
-                Invariant::Ring6,
-                subject(),
-                "a key that it does not own",
-                "only its own keys",
-            )
-            .by(&[node])
-        })
+        if self.write_sets(epoch, token).any(|owners| owners.contains(node)) {
+            return None;
+        }
+        let subject = format!("stores a version at epoch {}", epoch.0);
+        let found = "a key that it does not own";
+        Some(Violation::new(Invariant::Ring6, subject, found, "only its own keys").by(&[node]))
     }
 
     /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while
@@ -154,21 +157,16 @@ impl RebalanceChecker {
         }
 
         self.writes += 1;
-        let check = |(which, ring): (&str, &Arc<NaiveRing>)| {
-            let (having, needed) = shortfall(level, &ring.owners(key.token()), &holds)?;
-            let subject =
-                format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
-            Some(
-                Violation::new(
-                    Invariant::Move1,
-                    subject,
-                    format!("it on {having} of the {which} replicas"),
-                    needed,
-                )
-                .by(&[node]),
-            )
-        };
-        [("old", old), ("new", new)].into_iter().filter_map(check).collect()
+        let mut findings = Vec::new();
+        for (which, ring) in [("old", old), ("new", new)] {
+            if let Some((having, needed)) = shortfall(level, &ring.owners(key.token()), &holds) {
+                let subject =
+                    format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
+                let found = format!("it on {having} of the {which} replicas");
+                findings.push(Violation::new(Invariant::Move1, subject, found, needed).by(&[node]));
+            }
+        }
+        findings
     }
 
     /// Returns true if the ring changes at `epoch`, and a quorum of the old owners holds a version.

@@ -40,8 +40,10 @@ impl VersionChecker {
         version: Version,
         held: Option<Version>,
     ) -> Option<Violation> {
-        let held =
-            held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
+        let held = held.max(self.logged.get(&coordinator).copied())?;
+        if held < version {
+            return None;
+        }
         let expected = format!("one above {held}, which it already holds");
         Some(
             Violation::new(Invariant::Kv10, "assigns a version", version, expected)
@@ -95,12 +97,13 @@ impl VersionChecker {
         version: Version,
         holders: &[NodeId],
     ) -> Option<Violation> {
-        (!holders.is_empty()).then(|| {
-            let subject = format!("reports the put of version {version} as failed");
-            let found = format!("it on {} of the replicas", holders.len());
-            Violation::new(Invariant::Kv6, subject, found, "none")
-                .by(&[&[coordinator], holders].concat())
-        })
+        if holders.is_empty() {
+            return None;
+        }
+        let subject = format!("reports the put of version {version} as failed");
+        let found = format!("it on {} of the replicas", holders.len());
+        let nodes = [&[coordinator], holders].concat();
+        Some(Violation::new(Invariant::Kv6, subject, found, "none").by(&nodes))
     }
 
     /// KV-9, KV-6 and REP-1: checks that a merge has not lowered the version of a key, nor stored a
