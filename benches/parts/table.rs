@@ -60,7 +60,7 @@ fn table(criterion: &mut Criterion) {
     group.bench_function("page of 500 versions", |bencher| {
         bencher.iter(|| {
             let (page, more) = store.versions(&[TokenRange::ALL], after.as_ref(), 500);
-            after = page.last().filter(|_| more).map(|(key, _)| key.clone());
+            after = if more { page.last().map(|(key, _)| key.clone()) } else { None };
         });
     });
     group.throughput(Throughput::Elements(1));

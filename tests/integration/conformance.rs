@@ -107,10 +107,10 @@ fn assert_serves_keys(backend: &mut impl CommandBackend) {
     for (line, expected) in script {
         let answer = run(backend, line).unwrap_or_else(|error| panic!("{line}: {error}"));
         // A write names a replica first: `[node2] PUT apple = red`.
-        let answer = answer
-            .strip_prefix('[')
-            .and_then(|rest| rest.split_once("] "))
-            .map_or(&*answer, |(_, rest)| rest);
+        let answer = match answer.split_once("] ") {
+            Some((_, rest)) if answer.starts_with('[') => rest,
+            _ => &answer,
+        };
         assert!(answer.starts_with(expected), "{line}: {answer}");
     }
 

@@ -47,12 +47,8 @@ fn recorded_histories_get_known_verdicts() {
             let verdict = judge(&reader::operations(&reader::edn(&text)));
             // Knossos passes a history in which nothing has succeeded. That proves nothing.
             let has_success = text.contains(":type :ok");
-            assert_eq!(
-                verdict.is_linearizable(),
-                has_success.then_some(is_linearizable),
-                "{}",
-                path.display()
-            );
+            let expected = if has_success { Some(is_linearizable) } else { None };
+            assert_eq!(verdict.is_linearizable(), expected, "{}", path.display());
             undecided += u32::from(!has_success);
             judged += 1;
         }

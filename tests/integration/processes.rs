@@ -16,7 +16,7 @@ mod rebuild;
 mod transactions;
 pub(crate) mod world;
 
-use world::{Node, SmallDisk, World, get, put};
+use world::{Node, SmallDisk, World, get, put, wait_until};
 
 #[test]
 fn any_node_serves_any_key() {
@@ -84,10 +84,10 @@ fn killed_node_catches_up_after_restart() {
     assert_eq!(acknowledged.len(), 300);
 
     world.kill(nodes[1]);
-    world.until("its death is seen", || {
-        let members = world::page(nodes[0], "members")?;
-        let dead = members["members"].as_array()?.iter().any(|member| member["standing"] == "down");
-        dead.then_some(())
+    wait_until("its death is seen", || {
+        let Some(page) = world::page(nodes[0], "members") else { return false };
+        let Some(members) = page["members"].as_array() else { return false };
+        members.iter().any(|member| member["standing"] == "down")
     });
     let during = world.put_all(&[nodes[0], nodes[2]], "during", 300);
     assert_eq!(during.len(), 300);
@@ -99,8 +99,8 @@ fn killed_node_catches_up_after_restart() {
     }
 
     // Every key has a copy on each of three nodes.
-    world.until("it has got every copy", || {
-        (world::page(nodes[1], "status")?["keys"].as_u64()? == all.len() as u64).then_some(())
+    wait_until("it has got every copy", || {
+        world::page(nodes[1], "status").is_some_and(|status| status["keys"] == all.len())
     });
 }
 
@@ -155,16 +155,17 @@ fn moved_nodes_find_each_other() {
     moved.iter().for_each(|node| world.restart(*node));
 
     for node in moved {
-        world.until("it knows where all are", || {
-            let ring = world::page(node, "ring")?;
-            let of = |member: &serde_json::Value| member["address"].as_str().map(str::to_owned);
-            let known: Vec<String> = ring["members"].as_array()?.iter().filter_map(of).collect();
-            (known == [nodes[0], moved[0], moved[1]].map(Node::address)).then_some(())
+        wait_until("it knows where all are", || {
+            let Some(ring) = world::page(node, "ring") else { return false };
+            let Some(members) = ring["members"].as_array() else { return false };
+            let known: Vec<&str> =
+                members.iter().filter_map(|member| member["address"].as_str()).collect();
+            known == [nodes[0], moved[0], moved[1]].map(Node::address)
         });
     }
 
     world.kill(nodes[0]);
-    world.until("they are a quorum", || (put(moved[0], "key", "newer") == 200).then_some(()));
+    wait_until("they are a quorum", || put(moved[0], "key", "newer") == 200);
     assert_eq!(get(moved[1], "key").as_deref(), Some("newer"));
 }
 
@@ -189,7 +190,7 @@ fn join_retries_unreachable_contact() {
     world.start(moved[1], &["--join", &moved[0].address()]);
     world.says(moved[1], "listening on");
     world.restart(moved[0]);
-    world.until("they are a quorum", || (put(moved[0], "key", "value") == 200).then_some(()));
+    wait_until("they are a quorum", || put(moved[0], "key", "value") == 200);
 }
 
 #[test]
@@ -239,9 +240,9 @@ fn copied_directory_cannot_start_duplicate_node() {
     copied(&world, &world);
     let moved = nodes[1].moved();
     world.restart(moved);
-    world.until("the other knows", || {
-        let ring = world::page(nodes[0], "ring")?;
-        (ring["members"][1]["address"] == moved.address()).then_some(())
+    wait_until("the other knows", || {
+        let Some(ring) = world::page(nodes[0], "ring") else { return false };
+        ring["members"][1]["address"] == moved.address()
     });
 
     let refused = world.refused(copy, &["--id", &name]);
@@ -304,10 +305,10 @@ fn graceful_shutdown_is_noticed_and_keeps_data() {
     assert_eq!(put(nodes[0], "key", "value"), 200);
     world.terminate(nodes[1]);
     world.await_exit(nodes[1]);
-    world.until("the other was told", || {
-        let members = world::page(nodes[0], "members")?;
-        let left = members["members"].as_array()?.iter().any(|member| member["standing"] != "up");
-        left.then_some(())
+    wait_until("the other was told", || {
+        let Some(page) = world::page(nodes[0], "members") else { return false };
+        let Some(members) = page["members"].as_array() else { return false };
+        members.iter().any(|member| member["standing"] != "up")
     });
     world.restart(nodes[1]);
     world.until("it is back", || get(nodes[1], "key").filter(|value| value == "value"));
@@ -412,9 +413,7 @@ fn aborted_join_is_retried() {
         // Somewhere between its number being given and its copies being counted on, it is silent
         // for too long.
         let joiner = world.begin_join(nodes[0]);
-        world.until("it has a number", || {
-            world.directory(joiner.port).join("FORMAT").exists().then_some(())
-        });
+        wait_until("it has a number", || world.directory(joiner.port).join("FORMAT").exists());
         world::pause(delay);
         world.signal(joiner, "STOP");
         world.await_rest(nodes[0]);
@@ -425,9 +424,7 @@ fn aborted_join_is_retried() {
 
     // The same where the process is gone and comes again.
     let joiner = world.begin_join(nodes[0]);
-    world.until("it has a number", || {
-        world.directory(joiner.port).join("FORMAT").exists().then_some(())
-    });
+    wait_until("it has a number", || world.directory(joiner.port).join("FORMAT").exists());
     world.kill(joiner);
     world.await_rest(nodes[0]);
     world.restart(joiner);

@@ -398,7 +398,9 @@ fn take(store: &Store, applied: Result<PutResult, StoreRefusal>) -> Result<bool,
         PutResult::Applied { position, .. } => Some(position),
         PutResult::Superseded { staged, .. } => staged,
     };
-    staged.map_or(Ok(()), |position| store.commit(position))?;
+    if let Some(position) = staged {
+        store.commit(position)?;
+    }
     Ok(false)
 }
 

@@ -166,8 +166,8 @@ impl Segment {
 
     fn cut_at(&self, at: usize, all: &[Record]) -> Expected {
         let good = self.good(at);
-        let is_between =
-            at == good.checked_sub(1).map_or(HEADER_BYTES, |last| self.records[last].0);
+        let good_end = if good == 0 { HEADER_BYTES } else { self.records[good - 1].0 };
+        let is_between = at == good_end;
         match (at < HEADER_BYTES, is_between) {
             (true, _) => Expected::Refused(&["KV-E101"]),
             (false, _) if self.is_compacted => Expected::Refused(&["KV-E107"]),

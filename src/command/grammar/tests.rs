@@ -76,8 +76,9 @@ fn every_command_parses_with_all_arguments() {
             };
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
-                line +=
-                    &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
+                if let Some(value) = flag.value {
+                    line += &format!(" {}", sample(value.kind));
+                }
             }
 
             let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();

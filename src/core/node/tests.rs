@@ -478,7 +478,9 @@ fn power_loss_puts_node_in_recovery() {
         assert!(net.put(1, "apple", "1", Level::All));
         net.kill(2);
         net.boot = 2;
-        net.full.extend(is_full.then_some(NodeId(2)));
+        if is_full {
+            net.full.insert(NodeId(2));
+        }
         net.start(2, Arc::new(Topology::empty(3, 16)), None);
         assert!(net.node(2).replica().is_recovering(), "full: {is_full}");
         assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("1"));

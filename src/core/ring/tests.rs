@@ -285,12 +285,8 @@ fn check_diff(
     for token in borders(&[&from, &to]).into_iter().chain(anywhere.iter().copied().map(Token)) {
         let (before, after) = (naive_from.owners(token), naive_to.owners(token));
         let found = find(&moves, token).map(|moved| (moved.old, moved.new));
-        prop_assert_eq!(
-            found,
-            (!before.same_set(&after)).then_some((before, after)),
-            "at {:?}",
-            token
-        );
+        let expected = if before.same_set(&after) { None } else { Some((before, after)) };
+        prop_assert_eq!(found, expected, "at {:?}", token);
     }
     for pair in moves.windows(2) {
         let (one, two) = (&pair[0], &pair[1]);
@@ -397,12 +393,8 @@ proptest! {
         for token in borders(&[&from, &to]) {
             let (before, after) = (*from.owners(token), *to.owners(token));
             let found = find(&moves, token).map(|moved| (moved.old, moved.new));
-            prop_assert_eq!(
-                found,
-                (!before.same_set(&after)).then_some((before, after)),
-                "at {:?}",
-                token
-            );
+            let expected = if before.same_set(&after) { None } else { Some((before, after)) };
+            prop_assert_eq!(found, expected, "at {:?}", token);
         }
     }
 }

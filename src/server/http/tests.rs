@@ -109,7 +109,10 @@ fn key_listing_is_paginated() {
             panic!("one key: {page}")
         };
         assert_eq!((&listed["value"], listed["version"].is_string()), (&true.into(), true));
-        seen.push(listed["key"].as_str().map_or(listed["key_base64"].to_string(), str::to_owned));
+        seen.push(match listed["key"].as_str() {
+            Some(key) => key.to_owned(),
+            None => listed["key_base64"].to_string(),
+        });
         after = match (page["next"].as_str(), page["next_base64"].as_str()) {
             (None, None) => break,
             (text, _) => format!("&after={}", text.unwrap_or("%ff")),

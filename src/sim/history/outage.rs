@@ -196,15 +196,15 @@ mod tests {
 
     /// Key 1 fails in each tenth of a second that `fails`, and key 2 always succeeds.
     fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
-        let tenth = |nth: u64| {
-            let start = nth * 100_000;
-            let failure = fails(nth)
-                .then(|| RecordedOp { key: value(1).unwrap(), ..failed(start, start + 1) });
-            failure
-                .into_iter()
-                .chain([RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) }])
-        };
-        longest_outage(&(1..100).flat_map(tenth).collect::<Vec<_>>(), Action::is_write).unwrap()
+        let mut history = Vec::new();
+        for tenth in 1..100 {
+            let start = tenth * 100_000;
+            if fails(tenth) {
+                history.push(RecordedOp { key: value(1).unwrap(), ..failed(start, start + 1) });
+            }
+            history.push(RecordedOp { key: value(2).unwrap(), ..write(1, start + 2, start + 3) });
+        }
+        longest_outage(&history, Action::is_write).unwrap()
     }
 
     #[test]

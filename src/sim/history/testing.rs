@@ -23,7 +23,7 @@ pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> Rec
 
 /// The value 0 stands for none.
 pub fn value(number: u64) -> Option<Value> {
-    (number > 0).then(|| number.to_string().into_bytes().into())
+    if number == 0 { None } else { Some(number.to_string().into_bytes().into()) }
 }
 
 pub fn write(number: u64, start: u64, end: u64) -> RecordedOp {

@@ -78,8 +78,8 @@ fn docs_fit_size_limits() {
             .map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
         let wide = written.flat_map(str::lines).find(|line| {
             // A command or a row of a table cannot be folded; a sentence can.
-            line.chars().count()
-                > if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 }
+            let limit = if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 };
+            line.chars().count() > limit
         });
         assert_eq!(wide, None, "{}", path.display());
     }

@@ -248,8 +248,9 @@ impl Backend for Prompt {
     type Pending = <Cluster as Backend>::Pending;
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
-        let Some((events, fault)) = self.planned.filter(|_| request.action.is_write()) else {
-            return self.cluster.start(request);
+        let (events, fault) = match self.planned {
+            Some(planned) if request.action.is_write() => planned,
+            _ => return self.cluster.start(request),
         };
         if (events, fault) == (0, Fault::PausedCoordinator) {
             // The first stage: the request waits for its coordinator.

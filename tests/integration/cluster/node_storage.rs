@@ -195,7 +195,9 @@ fn cache_and_explain_match_naive_lru() {
                     (false, false) => CacheResult::NoValue,
                 };
                 cached.retain(|it| *it != key);
-                cached.splice(..0, stored.contains(&name).then_some(key));
+                if stored.contains(&name) {
+                    cached.insert(0, key);
+                }
                 let evicted = if cached.len() > 3 { cached.pop() } else { None };
                 evictions += u64::from(evicted.is_some());
                 let [lookup] = &explanation.storage.lookups[..] else { panic!("{explanation:?}") };
@@ -289,7 +291,8 @@ fn explained_appends_are_in_the_logs() {
                 LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"
             ));
             assert!(append.written > Some(append.appended), "{append:?}");
-            assert_eq!(append.synced, append.written.filter(|_| sync == SyncPolicy::Always));
+            let synced = if sync == SyncPolicy::Always { append.written } else { None };
+            assert_eq!(append.synced, synced);
         }
     }
 }

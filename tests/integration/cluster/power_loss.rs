@@ -66,7 +66,10 @@ fn corrupt_log_is_refused_or_truncated() {
             "KV-E136"
         );
 
-        let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
+        let outcome = match cluster.restart("node3") {
+            Ok(_) => "ok",
+            Err(error) => error.code().name(),
+        };
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
             cluster.remove_node("node3", true).unwrap();

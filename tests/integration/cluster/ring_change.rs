@@ -144,8 +144,9 @@ impl World {
                         self.down.insert(to);
                     }
                     let fenced = matches!(request, Request::Fence { .. });
-                    let answer = self.deliver(to, &request).filter(|_| !self.chance(self.lost));
-                    if let Some(answer) = answer {
+                    if let Some(answer) = self.deliver(to, &request)
+                        && !self.chance(self.lost)
+                    {
                         change.on_reply(to, id, answer);
                     }
                     if fenced {
@@ -168,7 +169,10 @@ impl World {
     }
 
     fn deliver(&self, to: NodeId, request: &Request) -> Option<Result<Reply, Refusal>> {
-        let replica = self.replicas.get(&to).filter(|_| !self.down.contains(&to))?;
+        if self.down.contains(&to) {
+            return None;
+        }
+        let replica = self.replicas.get(&to)?;
         Some(replica.stage(self.now, request).and_then(|staged| {
             replica.commit(staged.durability)?;
             Ok(staged.reply)
@@ -769,12 +773,14 @@ fn repair_drops_deleted_keys_from_backup() {
         });
 
         let sums = passes.iter().fold((0, 0), |sums, pass| (sums.0 + pass.0, sums.1 + pass.1));
-        // An answer that is lost is not counted again.
-        let exact = lost == 0;
-        assert!(
-            sums == (1, 10) || !exact && sums.0 <= 1 && sums.1 <= 10,
-            "seed {seed}: {passes:?}"
-        );
+        if lost == 0 {
+            assert_eq!(sums.0, 1, "seed {seed}: {passes:?}");
+            assert_eq!(sums.1, 10, "seed {seed}: {passes:?}");
+        } else {
+            // An answer that is lost is not counted again.
+            assert!(sums.0 <= 1, "seed {seed}: {passes:?}");
+            assert!(sums.1 <= 10, "seed {seed}: {passes:?}");
+        }
 
         world.assert_placed(10..30, 1);
         let floor = world.replicas[&NodeId(2)].store().floors(&[TokenRange::ALL]);

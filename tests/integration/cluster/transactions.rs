@@ -119,7 +119,8 @@ fn amid_transfer(events: u64, backing: Backing) -> Option<Cluster> {
     open_accounts(&mut cluster);
     let id = cluster.start(request(set(&[(0, 90), (1, 110)]), Some("node1"))).unwrap();
     cluster.step_events(events);
-    cluster.clients().poll(id).is_none().then_some(cluster)
+    let is_running = cluster.clients().poll(id).is_none();
+    if is_running { Some(cluster) } else { None }
 }
 
 /// Runs `after` on a cluster that is stopped after every third event of a transfer. Checks that the
@@ -151,7 +152,8 @@ fn listing_shows_no_half_commit() {
         rename.writes.insert(account(0), KeyWrite::DELETE);
         let id = cluster.start(request(rename, Some("node1"))).unwrap();
         cluster.step_events(events);
-        cluster.clients().poll(id).is_none().then_some(cluster)
+        let is_running = cluster.clients().poll(id).is_none();
+        if is_running { Some(cluster) } else { None }
     });
     let mut listings: Vec<_> =
         stopped.map(|cluster| cluster.inspect().keys(None).unwrap()).collect();

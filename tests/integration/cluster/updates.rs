@@ -48,7 +48,8 @@ fn increment(
         for client in 0..CLIENTS {
             if let Some(answer) = pending[client].and_then(|id| cluster.clients().poll(id)) {
                 answers[client].push(answer);
-                pending[client] = (cluster.now() < end).then(|| start(cluster, client));
+                pending[client] =
+                    if cluster.now() < end { Some(start(cluster, client)) } else { None };
             }
         }
     }

@@ -137,10 +137,12 @@ impl TestClients {
         let level = self.levels[self.rng.below(self.levels.len() as u64) as usize];
         let key = format!("{}-{}", level.name(), self.rng.below(self.keys));
         let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
-        let written = (self.rng.below(2) == 0).then(|| {
+        let written = if self.rng.below(2) == 0 {
             self.next_value += 1;
-            self.next_value
-        });
+            Some(self.next_value)
+        } else {
+            None
+        };
         let started = match written {
             Some(value) => {
                 cluster.start_put(key.as_bytes(), value.to_string().as_bytes(), &options)
@@ -149,12 +151,16 @@ impl TestClients {
         };
         match started {
             Ok(id) => {
-                let action = written.map_or(KeyAction::Get, |value| {
-                    KeyAction::Put(value.to_string().as_bytes().into())
-                });
-                let begin =
-                    || self.history.begin(&Key::new(key).unwrap(), &action, None, cluster.now());
-                Some(Asked { id, level, ticket: (level == Level::Quorum).then(begin).flatten() })
+                let action = match written {
+                    Some(value) => KeyAction::Put(value.to_string().as_bytes().into()),
+                    None => KeyAction::Get,
+                };
+                let ticket = if level == Level::Quorum {
+                    self.history.begin(&Key::new(key).unwrap(), &action, None, cluster.now())
+                } else {
+                    None
+                };
+                Some(Asked { id, level, ticket })
             }
             Err(error) => {
                 self.note_error(&error, level);

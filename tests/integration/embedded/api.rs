@@ -265,7 +265,7 @@ fn data_survives_ring_changes() {
         assert!(store.remove_server(&format!("node{turn}")).unwrap());
         assert_eq!(store.len(), 299);
         for key in keys() {
-            let expected = (key != "key7").then(|| key.clone().into_bytes());
+            let expected = if key == "key7" { None } else { Some(key.clone().into_bytes()) };
             assert_eq!(store.get(&key).unwrap(), expected, "{key} after turn {turn}");
         }
     }

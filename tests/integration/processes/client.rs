@@ -14,7 +14,7 @@ use kvsim_core::types::rng::Rng;
 use serde_json::Value as Json;
 
 use crate::cli::{self, bank};
-use crate::processes::world::{self, Node, World};
+use crate::processes::world::{self, Node, World, wait_until};
 
 /// `--peers` of these nodes.
 fn peers(nodes: &[Node]) -> String {
@@ -203,7 +203,7 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
     // A commit with an unknown outcome may still take effect, so the audit is a transaction too.
     let audit = world.until("an audit commits", || {
         let answers = json(&nodes, &format!("begin; {}; commit", bank::AUDIT), &[]);
-        (answers.len() == 3).then(|| answers[1].clone())
+        if answers.len() == 3 { Some(answers[1].clone()) } else { None }
     });
     assert_eq!(bank::sum(&audit), bank::TOTAL);
     let is_spoiled_by_fault = |error| {
@@ -410,7 +410,7 @@ fn client_fails_over_from_killed_primary() {
     assert_eq!(talk.ask("count")["count"], 1);
 
     world.restart(victim);
-    world.until("it is asked again", || (talk.ask("get username")["node"] == *node).then_some(()));
+    wait_until("it is asked again", || talk.ask("get username")["node"] == *node);
     let (said, code) = talk.end();
     let named = format!("note: node {node} at {} did not respond, so node ", victim.address());
     assert_eq!((said.matches(&named).count(), code), (1, Some(0)), "{said}");
@@ -427,8 +427,8 @@ fn client_discovers_new_node() {
     let keys = (0..).map(|number| format!("key{number}"));
     let owned =
         keys.take(100).find(|key| primary(&nodes, key, &[]) == third.port.to_string()).unwrap();
-    world.until("the newcomer is asked", || {
-        (talk.ask(&format!("put {owned} 1"))["node"] == *third.port.to_string()).then_some(())
+    wait_until("the newcomer is asked", || {
+        talk.ask(&format!("put {owned} 1"))["node"] == *third.port.to_string()
     });
     assert_eq!(talk.end().1, Some(0));
 }
@@ -724,10 +724,7 @@ fn rejected_multi_node_commands_change_nothing() {
 fn partial_repair_is_reported() {
     let mut world = World::new();
     let nodes = world.cluster(3);
-    world.until("all three vote", || {
-        let members = world::page(nodes[0], "members")?;
-        members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
-    });
+    world.await_voters(nodes[0]);
     world.kill(nodes[2]);
     let without = format!("{}, which did not respond or could not write", nodes[2].port);
 
@@ -737,9 +734,9 @@ fn partial_repair_is_reported() {
     assert!(status == 503, "{status} {body}");
     assert!(body.contains(&format!("skipped {without}")), "{status} {body}");
 
-    world.until("the prompt shows the report", || {
+    wait_until("the prompt shows the report", || {
         let report = cli::text(&run(&nodes[..1], "repair", &[]).stdout);
-        report.contains(&format!("Skipped {without}")).then_some(())
+        report.contains(&format!("Skipped {without}"))
     });
 }
 
@@ -750,15 +747,12 @@ fn forced_removal_replaces_lost_majority() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     assert_eq!(world::put(nodes[2], "apple?consistency=all", "red"), 200);
-    world.until("all three vote", || {
-        let members = world::page(nodes[2], "members")?;
-        members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
-    });
+    world.await_voters(nodes[2]);
     nodes[..2].iter().for_each(|node| world.kill(*node));
     let (survivor, both) =
         (&nodes[2..], format!("removenode {} {} --force", nodes[0].port, nodes[1].port));
     let errors = |commands: &str| String::from_utf8(run(survivor, commands, &[]).stderr).unwrap();
-    world.until("the hint names both", || errors("repair").contains(&both).then_some(()));
+    wait_until("the hint names both", || errors("repair").contains(&both));
 
     let refused = errors(&format!("removenode {} --force", nodes[0].port));
     assert!(refused.contains("KV-E136"), "{refused}");
@@ -775,8 +769,8 @@ fn forced_removal_replaces_lost_majority() {
     // must not reach it.
     world.kill(nodes[2]);
     nodes[..2].iter().for_each(|node| world.restart(*node));
-    world.until("the second cluster has taken a write", || {
-        (world::put(nodes[0], "apple", "green") == 200).then_some(())
+    wait_until("the second cluster has taken a write", || {
+        world::put(nodes[0], "apple", "green") == 200
     });
     world.restart(nodes[2]);
     for node in &nodes[..2] {
@@ -798,7 +792,7 @@ fn forced_removal_reaches_every_survivor() {
     world.until("the replicas are equal", || world::done(nodes[0], "/repair"));
     nodes[..2].iter().for_each(|node| world.kill(*node));
     let path = format!("/members/{},{}?force=true", nodes[0].port, nodes[1].port);
-    world.until("both are removed", || (world::delete(nodes[3], &path).0 == 200).then_some(()));
+    wait_until("both are removed", || world::delete(nodes[3], &path).0 == 200);
     nodes[2..].iter().for_each(|node| world.await_members(*node, 2));
     for key in keys {
         assert_eq!(world::get(nodes[3], &key).as_deref(), Some("v"), "{key}");

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use tempfile::TempDir;
 
-use super::world::{World, get, put};
+use super::world::{World, get, put, wait_until};
 
 /// Returns the path of libfaketime, where Debian puts it.
 fn libfaketime() -> Option<PathBuf> {
@@ -48,7 +48,7 @@ fn writes_and_expiry_survive_backward_clock_step() {
     write_through_all("running");
     assert_eq!(put(nodes[0], "later?ttl=1s", "v"), 200);
     for key in ["brief", "later"] {
-        world.until("it expires", || get(nodes[1], key).is_none().then_some(()));
+        wait_until("it expires", || get(nodes[1], key).is_none());
     }
     nodes.iter().for_each(|node| world.kill(*node));
     nodes.iter().for_each(|node| world.start_again(*node));

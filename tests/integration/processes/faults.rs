@@ -24,7 +24,7 @@ use kvsim_sim::history::{Action, OpStatus, RecordedOp, judge};
 
 use super::load::Over;
 use super::transactions::HotKeys;
-use super::world::{self, Client, Links, Node, SmallDisk, World};
+use super::world::{self, Client, Links, Node, SmallDisk, World, wait_until};
 
 /// `KVSIM_SECONDS` sets how long faults are injected. `KVSIM_SEED` reuses a printed seed.
 #[test]
@@ -97,9 +97,11 @@ fn miss_large_values(world: &mut World, nodes: &[Node]) {
     world.kill(coordinator);
     world.restart(coordinator);
     world.restart(absent);
-    world.until("a repair has brought them", || {
-        Client::new().ask(coordinator, "POST", "/repair", b"")?;
-        (world::page(absent, "status")?["keys"] == MISSED_VALUES).then_some(())
+    wait_until("a repair has brought them", || {
+        if Client::new().ask(coordinator, "POST", "/repair", b"").is_none() {
+            return false;
+        }
+        world::page(absent, "status").is_some_and(|status| status["keys"] == MISSED_VALUES)
     });
 }
 
@@ -339,7 +341,9 @@ impl<'a> Faults<'a> {
     }
 
     fn fill_disk(&mut self, node: Node) {
-        if let Some(disk) = self.world.disks.get(&node.first).filter(|_| self.full.insert(node)) {
+        if let Some(disk) = self.world.disks.get(&node.first)
+            && self.full.insert(node)
+        {
             disk.fill();
             self.tell(node, "has a full disk");
         }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::world::{self, Client, Node, World, get, put};
+use super::world::{self, Client, Node, World, get, put, wait_until};
 use crate::cli::{kvsim, text};
 
 /// Starts three nodes that hold `apple`, and kills them as a failure of the machine would.
@@ -49,9 +49,7 @@ fn recovering_nodes_name_the_missing_node() {
         assert_eq!(world.page(*node, "status")["state"], "recovering");
     }
     for commands in ["get apple", "incr visits", "nodes"] {
-        world.until("the client names it", || {
-            client(nodes[0], commands).contains(&hint).then_some(())
-        });
+        wait_until("the client names it", || client(nodes[0], commands).contains(&hint));
     }
     let members = client(nodes[0], "members");
     assert!(
@@ -61,7 +59,7 @@ fn recovering_nodes_name_the_missing_node() {
 
     world.start_again(nodes[2]);
     for node in &nodes {
-        world.until("it is healthy", || world::is_ready(*node).then_some(()));
+        wait_until("it is healthy", || world::is_ready(*node));
         world.says(*node, "serving clients");
         assert!(world.page(*node, "status")["outage"].is_null());
     }
@@ -81,13 +79,14 @@ fn forced_removal_ends_recovery() {
         world.says(nodes[0], &removal);
 
         // It is refused until the nodes are declared dead.
-        world.until("they are removed", || {
+        wait_until("they are removed", || {
             client(nodes[0], &removal);
-            (world::page(nodes[0], "ring")?["members"].as_array()?.len() == survivors).then_some(())
+            let Some(ring) = world::page(nodes[0], "ring") else { return false };
+            ring["members"].as_array().map(Vec::len) == Some(survivors)
         });
 
         world.until("it serves", || get(nodes[0], "apple").filter(|value| value == "red"));
-        world.until("it is healthy", || world::is_ready(nodes[0]).then_some(()));
+        wait_until("it is healthy", || world::is_ready(nodes[0]));
     }
 }
 
@@ -120,8 +119,8 @@ fn stopping_node_is_unhealthy() {
     let [stopping, paused] = [nodes[0], nodes[1]];
     world.signal(paused, "STOP");
     std::thread::spawn(move || put(stopping, "apple?timeout=60s", "red"));
-    world.until("the write has begun", || {
-        (world::page(stopping, "status")?["keys"] == 1).then_some(())
+    wait_until("the write has begun", || {
+        world::page(stopping, "status").is_some_and(|status| status["keys"] == 1)
     });
 
     world.terminate(stopping);

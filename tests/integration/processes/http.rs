@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value as Json, json};
 
-use super::world::{Node, PATIENCE, World};
+use super::world::{Node, PATIENCE, World, wait_until};
 
 #[test]
 fn etag_follows_the_value() {
@@ -55,7 +55,7 @@ fn value_expires_after_ttl() {
     let http = Http::to(world.cluster(1)[0]);
     http.put("short?ttl=300ms", "v");
     http.put("long?ttl=1h", "v");
-    world.until("it expires", || (http.get("short").status == 404).then_some(()));
+    wait_until("it expires", || http.get("short").status == 404);
     assert_eq!(http.get("long").body, "v");
 }
 

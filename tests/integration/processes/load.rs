@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use super::world::{self, Client, Node, World};
+use super::world::{self, Client, Node, World, wait_until};
 
 #[test]
 #[ignore = "slow"]
@@ -119,8 +119,8 @@ fn killed_amid(count: u64) {
     let again: usize = written.iter().map(|written| written.again).sum();
     println!("{} keys, {again} of them put again through another node", keys.len());
     // Not read before: reads mend.
-    world.until("it has got every copy", || {
-        (world::page(victim, "status")?["keys"].as_u64()? == keys.len() as u64).then_some(())
+    wait_until("it has got every copy", || {
+        world::page(victim, "status").is_some_and(|status| status["keys"] == keys.len())
     });
     let lost = read_all(&nodes, &keys);
     assert!(lost.is_empty(), "{lost:?}");

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, PipeReader};
 use std::thread;
 
-use super::world::{Client, Node, World, get, page, put};
+use super::world::{Client, Node, World, get, page, put, wait_until};
 
 #[test]
 fn node_logs_from_startup_to_shutdown() {
@@ -34,10 +34,7 @@ fn survivors_log_a_failover() {
     let leader = |node| page(node, "status")?["leader"].as_str()?.parse::<u16>().ok();
 
     for node in &nodes {
-        world.until("all three vote", || {
-            let page = page(*node, "members")?;
-            page["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
-        });
+        world.await_voters(*node);
     }
 
     let old = world.until("there is a leader", || leader(nodes[0]));
@@ -101,7 +98,7 @@ fn node_survives_full_and_closed_stderr() {
         BufReader::new(pipe).lines().any(|line| line.unwrap().contains("lines dropped"))
     });
     // The warning comes with the next line, and then the reader closes the pipe.
-    world.until("the gap is reported", || page(node, "status").filter(|_| reader.is_finished()));
+    wait_until("the gap is reported", || page(node, "status").is_some() && reader.is_finished());
     assert!(reader.join().unwrap());
     world.terminate(node);
     world.await_exit(node);

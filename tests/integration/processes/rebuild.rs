@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::world::{Node, World, get, put};
+use super::world::{Node, World, get, put, wait_until};
 
 fn stop(world: &mut World, node: Node) {
     world.terminate(node);
@@ -75,9 +75,7 @@ fn restored_backup_is_detected_and_rebuilt() {
     assert!(Command::new("cp").arg("-r").args([&directory, &backup]).status().unwrap().success());
 
     world.restart(nodes[2]);
-    world.until("all store it", || {
-        (put(nodes[0], "apple?consistency=all", "red") == 200).then_some(())
-    });
+    wait_until("all store it", || put(nodes[0], "apple?consistency=all", "red") == 200);
     nodes.iter().for_each(|node| stop(&mut world, *node));
     fs::remove_dir_all(&directory).unwrap();
     fs::rename(&backup, &directory).unwrap();

@@ -14,7 +14,7 @@ use kvsim_core::types::rng::Rng;
 use serde_json::{Value as Json, json};
 
 use super::load::Over;
-use super::world::{self, Client, Node, SmallDisk, World};
+use super::world::{self, Client, Node, SmallDisk, World, wait_until};
 
 /// Each node is killed in turn, while it coordinates transactions.
 #[test]
@@ -25,9 +25,7 @@ fn transactions_survive_killed_coordinators() {
     let (keys, is_over) = (HotKeys::default(), AtomicBool::new(false));
     let await_transfers = || {
         let goal = keys.transfers.load(SeqCst) + 5;
-        world::patiently("transfers commit", || {
-            (keys.transfers.load(SeqCst) >= goal).then_some(())
-        });
+        wait_until("transfers commit", || keys.transfers.load(SeqCst) >= goal);
     };
 
     thread::scope(|scope| {
@@ -225,18 +223,18 @@ impl HotKeys {
         }
         let is_done =
             matches!(session.commit(&json!({ "if": conditions, "put": puts })), Ending::Done(_));
-        self.transfers.fetch_add(u64::from(is_done), SeqCst);
+        if is_done {
+            self.transfers.fetch_add(1, SeqCst);
+        }
         is_done
     }
 
     /// Reads all keys once more, and checks everything that the clients have seen.
     pub(super) fn judge(&self, node: Node) {
         let session = Session { client: &Client::new(), node };
-        world::patiently("the accounts are read", || self.audit(&session).then_some(()));
+        wait_until("the accounts are read", || self.audit(&session));
         let all: Vec<_> = (0..KEYS).collect();
-        world::patiently("the registers are read", || {
-            self.use_registers(&session, &all, &[]).then_some(())
-        });
+        wait_until("the registers are read", || self.use_registers(&session, &all, &[]));
         let counter = world::patiently("the counter is read", || {
             match session.ask("GET", "/kv/counter?", "") {
                 Ending::Done(value) => Some(value.as_deref().map_or(0, number) as u64),

@@ -55,7 +55,7 @@ impl SmallDisk {
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
             .arg(disk.0.path())
             .output();
-        mounted.is_ok_and(|mounted| mounted.status.success()).then_some(disk)
+        if mounted.ok()?.status.success() { Some(disk) } else { None }
     }
 
     /// Where a node may have its files.
@@ -91,7 +91,7 @@ impl Links {
     /// `None` where they cannot be cut.
     pub(crate) fn new() -> Option<Links> {
         let links = Links { table: format!("kvsim{}", std::process::id()), cut: BTreeSet::new() };
-        links.apply().then_some(links)
+        if links.apply() { Some(links) } else { None }
     }
 
     /// What `from` sends to `to` is lost from here on.
@@ -345,8 +345,8 @@ impl World {
             let state =
                 || Command::new("ps").args(["-o", "stat=", "-p", &id]).output().unwrap().stdout;
             // A process that has ended by itself is a zombie until it is waited for.
-            patiently("it has stopped", || {
-                matches!(state().trim_ascii_start(), [b'T' | b'Z', ..]).then_some(())
+            wait_until("it has stopped", || {
+                matches!(state().trim_ascii_start(), [b'T' | b'Z', ..])
             });
         }
     }
@@ -375,18 +375,29 @@ impl World {
     /// Until it serves, or at least takes writes. Outside Linux a killed node comes back
     /// recovering, and may wait for nodes that the test starts only afterwards.
     pub(crate) fn await_ready(&self, node: Node) {
-        self.until("it serves", || {
-            let (status, reason) = ask(node, "GET", "/healthz", b"")?;
-            (status == 200 || reason.contains("when its machine went down")).then_some(())
+        wait_until("it serves", || {
+            ask(node, "GET", "/healthz", b"").is_some_and(|(status, reason)| {
+                status == 200 || reason.contains("when its machine went down")
+            })
         });
     }
 
     /// Until the ring has so many members, and no change is under way, as this node knows.
     pub(crate) fn await_members(&self, node: Node, members: usize) {
-        self.until("the ring is whole", || {
-            let ring = page(node, "ring")?;
-            (ring["members"].as_array()?.len() == members && ring["ring_change"].is_null())
-                .then_some(())
+        wait_until("the ring is whole", || {
+            let Some(ring) = page(node, "ring") else { return false };
+            ring["members"].as_array().map(Vec::len) == Some(members)
+                && ring["ring_change"].is_null()
+        });
+    }
+
+    /// Until all three members are voters, as this node knows.
+    pub(crate) fn await_voters(&self, node: Node) {
+        wait_until("all three vote", || {
+            let Some(page) = page(node, "members") else { return false };
+            page["members"]
+                .as_array()
+                .is_some_and(|members| members.iter().all(|member| member["voter"] == true))
         });
     }
 
@@ -399,8 +410,8 @@ impl World {
 
     /// Until no change of the ring is under way, as this node knows.
     pub(crate) fn await_rest(&self, node: Node) {
-        self.until("the ring is at rest", || {
-            page(node, "ring")?["ring_change"].is_null().then_some(())
+        wait_until("the ring is at rest", || {
+            page(node, "ring").is_some_and(|ring| ring["ring_change"].is_null())
         });
     }
 
@@ -440,6 +451,10 @@ pub(crate) fn patiently<T>(what: &str, mut is_so: impl FnMut() -> Option<T>) -> 
         assert!(started.elapsed() < PATIENCE, "not in time: {what}");
         thread::sleep(Duration::from_millis(20));
     }
+}
+
+pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    patiently(what, || is_so().then_some(()));
 }
 
 #[expect(clippy::disallowed_methods, reason = "what happens meanwhile is what is tried")]

@@ -163,8 +163,10 @@ impl Model {
     }
 
     fn update(&mut self, key: &str, suffix: Option<&String>) -> Result<Answer, ErrorKind> {
-        let (old, ttl) =
-            self.get(key)?.map_or((String::new(), None), |item| (item.value, item.ttl));
+        let (old, ttl) = match self.get(key)? {
+            Some(item) => (item.value, item.ttl),
+            None => (String::new(), None),
+        };
         let new = suffix.map(|suffix| old + suffix);
         if let Some(value) = &new {
             check_value(value)?;
@@ -174,8 +176,10 @@ impl Model {
     }
 
     fn increment(&mut self, key: &str, by: i64) -> Result<Answer, ErrorKind> {
-        let (old, ttl) =
-            self.get(key)?.map_or(("0".to_owned(), None), |item| (item.value, item.ttl));
+        let (old, ttl) = match self.get(key)? {
+            Some(item) => (item.value, item.ttl),
+            None => ("0".to_owned(), None),
+        };
         // As in Redis, a number has only one spelling: `01` is not a number.
         let number = old.parse::<i64>().ok().filter(|number| number.to_string() == old);
         let sum = number.and_then(|number| number.checked_add(by)).ok_or(ErrorKind::NotANumber)?;

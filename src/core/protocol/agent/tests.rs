@@ -113,8 +113,8 @@ impl World {
                 if let Request::Fence { topology } = &request {
                     self.with(to, |agent, now, rng, out| agent.on_adopted(now, topology, rng, out));
                 }
-                if let Some(condition) = after(&request) {
-                    self.with(to, |agent, _, _, _| agent.set_condition(condition));
+                if matches!(request, Request::Discard { .. } | Request::Restored { .. }) {
+                    self.with(to, |agent, _, _, _| agent.set_condition(DataHealth::default()));
                 }
                 self.mail.push_back((to, from, Mail::Answer(change, id, empty_replica(request))));
             }
@@ -192,11 +192,6 @@ fn empty_replica(request: Request) -> Reply {
         }
         _ => Reply::Done,
     }
-}
-
-/// Returns a replica's health after the request, if that changes it.
-fn after(request: &Request) -> Option<DataHealth> {
-    matches!(request, Request::Discard { .. } | Request::Restored { .. }).then(DataHealth::default)
 }
 
 #[test]

@@ -156,8 +156,11 @@ fn proposal_is_atomic_across_leader_crash() {
             for (voters, mail_lost) in [(3, false), (3, true), (5, false), (5, true)] {
                 let (mut world, leader) = settled(seed, voters);
                 // With four voters the other three are a majority; with two, the other one is not.
-                let removed =
-                    (seed % 2 == 0 && voters == 5).then(|| (1..voters).map(NodeId).collect());
+                let removed = if seed % 2 == 0 && voters == 5 {
+                    Some((1..voters).map(NodeId).collect())
+                } else {
+                    None
+                };
                 assert!(world.propose(leader, 5, removed));
                 (0..steps).for_each(|_| world.step());
                 world.crash(leader);

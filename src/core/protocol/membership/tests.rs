@@ -218,7 +218,9 @@ fn views_converge_after_heal_within_bound() {
         let mut world = World::settled(seed, count);
 
         let dead = (count > 3).then(|| 1 + rng.below(u64::from(count)) as u32);
-        dead.into_iter().for_each(|node| world.kill(node));
+        if let Some(node) = dead {
+            world.kill(node);
+        }
         world.partition(&nodes(1..=side), &nodes(side + 1..=count));
         world.run(6 * SECOND + rng.below(20 * SECOND));
 

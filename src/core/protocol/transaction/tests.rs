@@ -84,7 +84,9 @@ impl Keys {
     fn unfinished(&self) -> BTreeMap<TransactionId, Vec<Key>> {
         let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
         for (key, entry) in &self.entries {
-            if let Some(id) = key.transaction().filter(|_| entry.value.is_some()) {
+            if let Some(id) = key.transaction()
+                && entry.value.is_some()
+            {
                 transactions.entry(id).or_default();
             } else if let Some(intent) = entry.intent() {
                 transactions.entry(intent.transaction).or_default().push(key.clone());
@@ -188,7 +190,7 @@ impl Client {
             |key: &Key, found: &Found| state.get(key) == found.as_ref().map(|(value, _)| value);
         match &self.end {
             Some((_, Err(TransactionError::Condition { key, found }))) => {
-                return is_stored(key, found).then(|| state.clone());
+                return if is_stored(key, found) { Some(state.clone()) } else { None };
             }
             Some((_, Ok(values)))
                 if !reads.iter().zip(values).all(|(key, found)| is_stored(key, found)) =>

@@ -103,7 +103,10 @@ fn needs(sets: &[Replicas], level: Level, table: &[Option<u8>; 5]) -> Result<Vec
 /// Compares every plan of `topology` with the table.
 fn check(topology: &Topology) {
     let TopologyRecord { replicas, members, change, .. } = topology.record();
-    let coming = change.as_ref().map_or(members, |(_, coming)| coming);
+    let coming = match change {
+        Some((_, coming)) => coming,
+        None => members,
+    };
     let (old, new) = (NaiveRing::new(members, *replicas), NaiveRing::new(coming, *replicas));
     for token in probes(topology) {
         let (writes, reads) = by_the_table(topology.stage(), old.owners(token), new.owners(token));
@@ -291,8 +294,11 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
                         next.iter().all(|n| n.id != member.id)
                     })
                 });
-                let dead: Vec<NodeId> =
-                    leavers.map(|member| member.id).filter(|_| epoch % 2 == 0).collect();
+                let dead = if epoch % 2 == 0 {
+                    leavers.map(|member| member.id).collect()
+                } else {
+                    Vec::new()
+                };
                 TopologyRecord {
                     epoch: Epoch(epoch),
                     replicas,

@@ -37,7 +37,7 @@ proptest! {
                     *map.get_or_insert_with(key, || step),
                     found.map_or(step, |at| naive[at].1)
                 );
-                naive.extend(found.is_none().then_some((key, step)));
+                if found.is_none() { naive.push((key, step)); }
             }
             prop_assert!(map.iter().map(|(key, value)| (key, *value)).eq(naive.iter().copied()));
             prop_assert_eq!(map.positions.len(), naive.len());
@@ -63,5 +63,8 @@ fn extraction_leaves_the_other_entries() {
     let extracted = map.extract_if(|_, number| number % 3 > 0);
     assert_eq!(extracted.len(), 200);
     assert!(extracted.iter().all(|(found, number)| *found == key(*number)));
-    assert!((0..300).all(|number| map.get(&key(number)) == (number % 3 == 0).then_some(&number)));
+    for number in 0..300 {
+        let expected = if number % 3 == 0 { Some(&number) } else { None };
+        assert_eq!(map.get(&key(number)), expected);
+    }
 }

@@ -81,8 +81,9 @@ struct Naive {
 impl Naive {
     fn raised(&self, token: Token) -> Version {
         let changes = self.floors.iter().filter(|(range, _)| range.contains(token));
-        changes.fold(Version::ZERO, |floor, (_, change)| {
-            change.map_or(Version::ZERO, |raised| floor.max(raised))
+        changes.fold(Version::ZERO, |floor, (_, change)| match change {
+            Some(raised) => floor.max(*raised),
+            None => Version::ZERO,
         })
     }
 
@@ -150,8 +151,10 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
         }
         Action::Relocate(k, held, segment) => {
             let to = Location { segment, offset: step, length: 12 };
-            let from = naive.slots.get(&key(k)).map(|slot| slot.at).filter(|_| held);
-            let from = from.unwrap_or(Location { segment: 99, offset: 0, length: 0 });
+            let from = match naive.slots.get(&key(k)) {
+                Some(slot) if held => slot.at,
+                _ => Location { segment: 99, offset: 0, length: 0 },
+            };
             table.lock(key(k).token()).relocate(&key(k), from, to);
             naive.slots.values_mut().filter(|slot| slot.at == from).for_each(|slot| slot.at = to);
         }

@@ -43,8 +43,11 @@ pub(in crate::storage) fn body(number: u64) -> RecordBody {
         9 => RecordBody::Recovering { lost: LostData::ALL[number as usize % 3] },
         _ => {
             let key = Key::new(format!("key{}", number % 7).into_bytes()).unwrap();
-            let value = (!number.is_multiple_of(4))
-                .then(|| vec![number as u8; number as usize % 41].into());
+            let value = if number.is_multiple_of(4) {
+                None
+            } else {
+                Some(vec![number as u8; number as usize % 41].into())
+            };
             RecordBody::Version {
                 key,
                 entry: Entry::new(value, version, (number % 3 == 1).then_some(Time(number))),

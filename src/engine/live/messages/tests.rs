@@ -72,9 +72,10 @@ fn fields(json: &Json, pointer: &str) -> Vec<(String, String)> {
             )
             .collect()
         }
-        Json::Array(items) => {
-            items.first().map_or(Vec::new(), |first| fields(first, &format!("{pointer}/0")))
-        }
+        Json::Array(items) => match items.first() {
+            Some(first) => fields(first, &format!("{pointer}/0")),
+            None => Vec::new(),
+        },
         _ => Vec::new(),
     }
 }

@@ -71,11 +71,10 @@ impl Service for Fake {
         timeout: Option<Duration>,
         _: ClientConnection,
     ) -> Result<OpReport, Error> {
-        let asked = format!(
-            "{:?}{}",
-            options.level,
-            timeout.map_or(String::new(), |timeout| format!(" {timeout:?}"))
-        );
+        let asked = match timeout {
+            Some(timeout) => format!("{:?} {timeout:?}", options.level),
+            None => format!("{:?}", options.level),
+        };
         let replicas = vec!["a".into(), "b".into()];
         let acks = vec!["b".into()];
         let (version, existed) = match action {
@@ -285,7 +284,9 @@ impl Server {
 
     /// Waits until it has stopped.
     pub(super) fn join(&mut self) {
-        self.thread.take().map_or(Ok(()), |thread| thread.join().unwrap()).unwrap();
+        if let Some(thread) = self.thread.take() {
+            thread.join().unwrap().unwrap();
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use super::{assert_advises, damaged_formats};
 use crate::cli::{kvsim, text};
-use crate::processes::world::{Client, Node, World, get, put};
+use crate::processes::world::{Client, Node, World, get, put, wait_until};
 
 fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
     let mut client = kvsim(&std::env::temp_dir());
@@ -229,12 +229,12 @@ fn e204_only_voter_is_replaced() {
     assert!(reason.contains("has lost part of its log"), "{reason}");
     let removal = format!("removenode {} --force", nodes[0].port);
     let advice = format!("stop it, remove it with `{removal}`");
-    world.until("it advises a removal", || {
-        text(&client(nodes[1], "repair", &[]).stderr).contains(&advice).then_some(())
+    wait_until("it advises a removal", || {
+        text(&client(nodes[1], "repair", &[]).stderr).contains(&advice)
     });
 
     world.kill(nodes[0]);
-    world.until("it is removed", || client(nodes[1], &removal, &[]).status.success().then_some(()));
+    wait_until("it is removed", || client(nodes[1], &removal, &[]).status.success());
     fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
     world.start(nodes[0], &["--join", &nodes[1].address()]);
     assert_eq!(world.until("it has joined", || get(nodes[0], "apple?consistency=all")), "red");

@@ -21,8 +21,11 @@ fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
                 let index = world.rng.below(leads.len() as u64) as usize;
                 if let Some(leader) = leads.get(index).copied() {
                     let replicas = 1 + world.rng.below(7) as u8;
-                    let voters =
-                        (world.rng.below(2) == 0).then(|| other_voters(&mut world, leader));
+                    let voters = if world.rng.below(2) == 0 {
+                        Some(other_voters(&mut world, leader))
+                    } else {
+                        None
+                    };
                     world.propose(NodeId(leader), replicas, voters);
                 }
             }

@@ -223,7 +223,9 @@ impl Cluster {
                 describe_message(&message),
                 if is_lost { " (lost)" } else { "" }
             ));
-            self.in_flight.extend((!is_lost).then_some((id, to, message)));
+            if !is_lost {
+                self.in_flight.push_back((id, to, message));
+            }
         }
         self.output.extend(
             effects.iter().map(|effect| format!("n{id}@{} {effect}", node.hard_state().term)),
@@ -250,10 +252,10 @@ fn describe_node(node: &Election) -> String {
 }
 
 fn describe_state(state: &HardState) -> String {
-    let accepted = state
-        .accepted
-        .as_ref()
-        .map_or("none".to_owned(), |accepted| describe_order(accepted.position()));
+    let accepted = match &state.accepted {
+        Some(accepted) => describe_order(accepted.position()),
+        None => "none".to_owned(),
+    };
     format!("term={} vote={} accepted={accepted}", state.term, describe_id(state.vote))
 }
 

@@ -218,7 +218,8 @@ impl World {
             })
         };
         let voters = &election.committed().record().voters;
-        (voters.iter().filter(follows).count() > voters.len() / 2).then_some(leader)
+        let followers = voters.iter().filter(follows).count();
+        if followers > voters.len() / 2 { Some(leader) } else { None }
     }
 
     pub(super) fn election(&self, id: u32) -> &Election {

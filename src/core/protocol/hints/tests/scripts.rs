@@ -66,14 +66,17 @@ impl Scripted for Keeper {
                     PUT,
                     self.now,
                 );
-                output.push(outcome.map_or(format!("kept as #{}", hints.counts.created), |it| {
-                    it.name().to_owned()
-                }));
+                output.push(match outcome {
+                    Some(reason) => reason.name().to_owned(),
+                    None => format!("kept as #{}", hints.counts.created),
+                });
             }
             Command::Due => {
                 let due = hints.due(self.now, |_| true);
                 output.extend(due.iter().map(|(id, hint)| format!("send {}", describe(*id, hint))));
-                output.extend(due.is_empty().then(|| "nothing".to_owned()));
+                if due.is_empty() {
+                    output.push("nothing".to_owned());
+                }
             }
             Command::Delivered(id) => {
                 let sending = |(target, queue): (&NodeId, &HintQueue)| {

@@ -199,7 +199,9 @@ impl Driver {
             }
             Command::Ballot { time, epoch } => {
                 let plan = self.plan.as_mut().expect("only an update has ballots");
-                plan.epoch = epoch.map_or(plan.epoch, Epoch);
+                if let Some(epoch) = epoch {
+                    plan.epoch = Epoch(epoch);
+                }
                 let plan = *plan;
                 self.operation().prepare(plan, version(time));
             }

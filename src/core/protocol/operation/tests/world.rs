@@ -270,7 +270,8 @@ impl World {
             need(&turned, self.reads.need(set.len()) as u8)
         };
         let majority = |set: &Need| usize::from(set.need) > set.replicas.len() / 2;
-        let (current, next) = (at(current), next.filter(|_| stage == READ_BOTH).map(at));
+        let current = at(current);
+        let next = if stage == READ_BOTH { next.map(at) } else { None };
         let blocking = majority(&current) && next.as_ref().is_none_or(majority);
         read_plan(epoch, current, next, blocking)
     }

@@ -332,7 +332,9 @@ fn describe_outcome(outcome: &ChangeOutcome) -> String {
         parts.push(format!("{} key{plural} from {} to {}", pair.keys, donor.0, receiver.0));
     }
     parts.extend(moved.left_out.iter().map(|node| format!("{} was left out", node.0)));
-    parts.extend(moved.possible_loss.then(|| "writes may be lost".to_owned()));
+    if moved.possible_loss {
+        parts.push("writes may be lost".to_owned());
+    }
     parts.join("; ")
 }
 

@@ -25,8 +25,11 @@ pub(super) fn key(length: usize) -> Key {
 
 /// A tombstone, a value without a TTL, and one with a TTL.
 pub(super) fn entry(form: u8) -> Entry {
-    let value = (form > 0).then(|| vec![form; 3].into());
-    Entry::new(value, VERSION, (form > 1).then_some(Time(77)))
+    match form {
+        0 => Entry::new(None, VERSION, None),
+        1 => Entry::new(Some(vec![form; 3].into()), VERSION, None),
+        _ => Entry::new(Some(vec![form; 3].into()), VERSION, Some(Time(77))),
+    }
 }
 
 fn ranges() -> Arc<[TokenRange]> {

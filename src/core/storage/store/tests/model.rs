@@ -138,7 +138,10 @@ impl State {
 
 fn raised(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
     let here = changes.iter().filter(|(range, _)| range.contains(token));
-    here.fold(Version::ZERO, |floor, (_, change)| change.map_or(Version::ZERO, |to| floor.max(to)))
+    here.fold(Version::ZERO, |floor, (_, change)| match change {
+        Some(to) => floor.max(*to),
+        None => Version::ZERO,
+    })
 }
 
 /// Every key in the table, droppable tombstones too.
@@ -398,9 +401,8 @@ impl Machine {
         let mut versions: BTreeMap<Key, Entry> = contents(&store).into_iter().collect();
         for (key, slot) in in_table(&store) {
             // The WAL may no longer hold the value of a purgeable entry.
-            versions
-                .entry(key)
-                .or_insert_with(|| slot.entry((!slot.tombstone).then(Value::default)));
+            let value = if slot.tombstone { None } else { Some(Value::default()) };
+            versions.entry(key).or_insert_with(|| slot.entry(value));
         }
         let is_this = |state: &&State| {
             let of_keys = (0..KEYS).map(|number| key(number).token());

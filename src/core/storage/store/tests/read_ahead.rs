@@ -121,7 +121,7 @@ proptest! {
                     let (ranges, after) = &mut streams[number as usize % 2];
                     let (entries, more) =
                         store.stream_page(ranges, after.as_ref(), &limits).unwrap();
-                    let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
+                    let last = if more { entries.last().map(|(key, _)| key.clone()) } else { None };
                     prop_assert_eq!(
                         (entries, more),
                         store.entries(ranges, after.as_ref(), page_keys, page_bytes).unwrap()

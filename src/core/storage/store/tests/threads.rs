@@ -22,7 +22,9 @@ fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64
         Err(StoreRefusal::Epoch(_) | StoreRefusal::BelowFloor(_)) => return None,
         Err(StoreRefusal::Wal(error)) => panic!("{error}"),
     };
-    if let Some(position) = staged.filter(|_| random.below(4) == 0) {
+    if let Some(position) = staged
+        && random.below(4) == 0
+    {
         store.commit(position).unwrap();
     }
     Some((number, version))

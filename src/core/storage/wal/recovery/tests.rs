@@ -85,7 +85,7 @@ fn truncated_log_keeps_complete_records() {
         }
 
         let kept = ends.iter().take_while(|(end, _)| *end as usize <= cut).count() as u64;
-        let good = kept.checked_sub(1).map_or(HEADER_BYTES as u32, |last| ends[last as usize].0);
+        let good = if kept == 0 { HEADER_BYTES as u32 } else { ends[kept as usize - 1].0 };
         let (_, recovered, replayed) = open(&image, one_segment()).unwrap();
         assert_eq!(bodies(&replayed), all_bodies(kept), "cut at {cut}");
 
@@ -179,8 +179,7 @@ fn hole_is_truncated_unless_synced() {
     let disk = written(14, 1 << 20, &[4, 9]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let bytes = disk.dump()[&name].clone();
-    let start =
-        |index: usize| index.checked_sub(1).map_or(HEADER_BYTES, |before| ends[before].0 as usize);
+    let start = |index: usize| if index == 0 { HEADER_BYTES } else { ends[index - 1].0 as usize };
 
     for first in 0..ends.len() {
         for last in first..ends.len() {

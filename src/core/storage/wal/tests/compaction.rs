@@ -381,6 +381,7 @@ fn error_from_rename_onward_fails_log() {
     for step in 0..9 {
         let (error, failure, _) = attempt(Some(step));
         assert_eq!(error.as_ref().map(|error| error.code().name()), Some("KV-E121"));
-        assert_eq!(failure, error.filter(|_| step >= 4), "step {step}");
+        let expected = if step >= 4 { error } else { None };
+        assert_eq!(failure, expected, "step {step}");
     }
 }

@@ -11,7 +11,7 @@ impl World {
         let id = NodeId(self.running.len() as u32);
         let version = Version { time: Time(self.now.0 + ahead), coordinator: id, counter: 0 };
         let tombstone = self.rng.roll(3) == 0;
-        let value = (!tombstone).then(|| id.0.to_be_bytes().as_slice().into());
+        let value = if tombstone { None } else { Some(id.0.to_be_bytes().as_slice().into()) };
         let entry = Entry::new(value, version, None);
         let deadline = self.now + TIMEOUT;
         let plan = self.write_plan(epoch);
@@ -192,10 +192,7 @@ impl World {
                 self.count("stored");
             }
             Outcome::Found { entry, repaired, .. } => {
-                let found = entry
-                    .as_ref()
-                    .map(|entry| entry.version)
-                    .max(self.collected.filter(|_| entry.is_none()));
+                let found = entry.as_ref().map(|entry| entry.version).or(self.collected);
                 if self.reads == Level::Quorum {
                     self.reported = self.reported.max(found);
                 }
@@ -245,8 +242,7 @@ impl World {
                 self.check_written_back(index, entry.version);
             }
         }
-        let found =
-            entry.map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
+        let found = entry.map(|entry| entry.version).or(self.collected);
         if self.sees_latest() {
             self.check(
                 found >= self.running[index].bound,
