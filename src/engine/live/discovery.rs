@@ -36,7 +36,7 @@ impl LiveClient {
         if peers.len() > 1 && are_independent(&answers) {
             self.routing = Arc::new(RoutingTable::from_peers(&peers));
             self.notes.push("the nodes are independent, so there is no replication".to_owned());
-            self.notes.push(format!("to replicate the keys, {}", self.join_advice()));
+            self.notes.push(format!("for replication, {}", self.join_advice()));
         } else {
             check_one_cluster(&answers)?;
             let rings = answers.iter().filter_map(|(_, page)| RoutingTable::read(page));
@@ -67,11 +67,14 @@ impl LiveClient {
         }
     }
 
-    /// Returns the step that turns independent nodes into a cluster.
+    /// Returns the steps that turn independent nodes into a cluster.
     pub(super) fn join_advice(&self) -> String {
         let contact = self.responsive_peer().map_or("HOST:PORT", |peer| &peer.address);
-        // An existing directory stays with the cluster that it has founded.
-        format!("start the other nodes with `--join {contact}` and a new `--data-dir`")
+        // An existing directory stays with the cluster that it has founded, and so do its keys.
+        format!(
+            "`dump` the keys, restart the other nodes with `--join {contact}` and a new \
+             `--data-dir`, and `load` the keys"
+        )
     }
 
     /// Returns the hint for a request that needs an independent node that is down.

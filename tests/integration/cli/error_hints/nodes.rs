@@ -180,13 +180,24 @@ fn e146_removed_directory_joins_anew() {
 fn e147_joined_nodes_list_members() {
     let mut world = World::new();
     let [first, second] = [(); 2].map(|()| world.cluster(1)[0]);
-    let members = || client(first, "members", &["--peers", &second.address()]);
-    let advice = format!("`--join {}` and a new `--data-dir`", first.address());
-    assert_advises(&text(&members().stderr), "KV-E147", &advice);
+    let run = |commands: &str| client(first, commands, &["--peers", &second.address()]);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys.tsv");
+    let join = format!("`--join {}` and a new `--data-dir`", first.address());
+
+    let refusal = text(&run("fill 30; members").stderr);
+    for advice in ["`dump` the keys", &join, "`load` the keys"] {
+        assert_advises(&refusal, "KV-E147", advice);
+    }
+
+    assert!(run(&format!("dump '{}'", file.display())).status.success());
     world.kill(second);
     world.start(second, &["--join", &first.address(), "--data-dir", "new"]);
     world.await_members(second, 2);
-    assert!(members().status.success());
+    let output = run(&format!("load '{}'; members; count", file.display()));
+
+    assert!(output.status.success(), "{output:?}");
+    assert!(text(&output.stdout).ends_with("\n30 keys\n"), "{output:?}");
 }
 
 #[test]
