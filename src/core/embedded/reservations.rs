@@ -127,7 +127,7 @@ impl Reservations {
     }
 
     /// Adds keys to a reservation. Returns false if its lease is over.
-    fn extend(&self, ticket: u64, tokens: &BTreeSet<Token>) -> bool {
+    fn try_extend(&self, ticket: u64, tokens: &BTreeSet<Token>) -> bool {
         let mut queue = self.lock();
         let Some(reservation) = queue.by_ticket.get_mut(&ticket) else { return false };
         reservation.tokens.extend(tokens);
@@ -181,7 +181,7 @@ impl<'a> Retries<'a> {
         // A lease does not rule out conflicts: a write may have begun before the reservation, or
         // this run may have used a key that is not reserved. Reserve those keys too, and retry.
         if let Some(ticket) = self.ticket
-            && self.reservations.extend(ticket, &tokens)
+            && self.reservations.try_extend(ticket, &tokens)
         {
             return Ok(());
         }

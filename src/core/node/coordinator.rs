@@ -57,7 +57,7 @@ use crate::types::sync::Arc;
 use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Replicas, Time, Version};
 use request::PlanSummary;
 use shared_reads::SharedReads;
-use task::{ProcedureId, RunningTask, StepId, TaskOwner, Tasks};
+use task::{ProcedureId, RunningTask, StepId, TaskMode, TaskOwner, Tasks};
 use transactions::{Next, Procedures};
 use updates::UpdateQueues;
 
@@ -155,7 +155,7 @@ impl Coordinator {
         // A replica may reply that it has a newer version. If its time is after the horizon, it is
         // from the future: a wrong clock issued it, and the put must retry above it. The horizon
         // allows for skew, unless all nodes read the same clock.
-        if task.written.is_some() && !task.is_update {
+        if task.written.is_some() && task.mode == TaskMode::Plain {
             let wall = cx.now.wall;
             let is_shared = cx.local.clock_watch.is_shared;
             let horizon = if is_shared { wall } else { cx.local.clock.horizon(wall) };
@@ -392,14 +392,14 @@ impl Coordinator {
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
                     *operation = self.shared_reads.join(cx.now, cx.local, &mut task, goal);
                 }
-                // The shared read itself is outvoted. A new task repeats it after a pause.
-                Step::Outvoted(Goal::Get { ballot })
-                    if self.shared_reads.read_again(cx.now, cx.local, &task, ballot) =>
-                {
-                    return self.tasks.remove(&task);
-                }
-                // The shared read has waited long enough, and takes a ballot of its own.
+                // The shared read itself is outvoted. A new task repeats it after a pause, unless
+                // it has waited long enough to take a ballot of its own.
                 Step::Outvoted(goal) => {
+                    if let Goal::Get { ballot } = goal
+                        && self.shared_reads.try_read_again(cx.now, cx.local, &task, ballot)
+                    {
+                        return self.tasks.remove(&task);
+                    }
                     *operation = self.updates.continue_as_update(cx.local, &mut task, goal);
                 }
 
@@ -449,7 +449,7 @@ impl Coordinator {
         operation: &Operation,
     ) {
         task.is_answered = true;
-        if task.is_update {
+        if task.mode != TaskMode::Plain {
             outcome = self.finish_update(cx.now, task, outcome, operation);
         }
         if task.owner == TaskOwner::SharedRead {
@@ -505,7 +505,7 @@ impl Coordinator {
             }
             // The task timed out waiting for a shared read. If that read is waiting for replicas,
             // report them as the cause instead of contention.
-            Outcome::Contended { .. } if task.is_waiting => {
+            Outcome::Contended { .. } if task.mode == TaskMode::Waiting => {
                 match self.stall_of_shared_read(now, task) {
                     Some(missing) => Outcome::Indeterminate(missing),
                     None => outcome,
@@ -654,7 +654,7 @@ impl Coordinator {
         (mut task, mut operation): RunningTask,
         found: Option<&Entry>,
     ) {
-        task.is_waiting = false;
+        task.mode = TaskMode::Update;
         let plan = task.current_plan(cx.local);
         let mut acks = Tally::joint(&plan.current, plan.next.as_ref());
         for &node in task.confirmed.as_slice() {
@@ -687,7 +687,7 @@ impl Coordinator {
     /// retry interval.
     fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
         let (task, operation) = self.tasks.get(id)?;
-        if task.is_waiting {
+        if task.mode == TaskMode::Waiting {
             return Some((task.key(), self.stall_of_shared_read(now, task)?));
         }
 

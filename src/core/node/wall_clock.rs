@@ -17,13 +17,13 @@
 //! - When a TTL restarts, an expired value can become readable again, and its replicas expire it at
 //!   different times.
 //! - A write that had to exceed a version from the future gets no deadline. Its timestamp comes
-//!   from that version instead of a clock ([`is_above_future`]), so its TTL cannot be derived.
+//!   from that version instead of a clock ([`has_derived_time`]), so its TTL is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::commit::{DISK_RETRY_AFTER, GroupCommit};
 use super::{Durability, Now};
-use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_above_future, is_from_future};
+use crate::protocol::hlc::{HybridClock, MAX_AHEAD, has_derived_time, is_from_future};
 use crate::protocol::message::Request;
 use crate::storage::store::Store;
 use crate::types::{Duration, Entry, Key, Time, Version};
@@ -93,7 +93,7 @@ impl ClockWatch {
         for (key, version, expires) in store.expiring() {
             let is_age_known = self.is_shared
                 && steady_period.contains(&version.time)
-                && !is_above_future(version);
+                && !has_derived_time(version);
             if is_age_known {
                 let ttl_left = expires.since(expected);
                 self.set_deadline(&key, version, now.monotonic + ttl_left);
@@ -163,10 +163,10 @@ impl ClockWatch {
         self.timers.insert((at, key.clone()));
     }
 
-    /// Gives a value its full TTL from `now`, if its version is from the future and the TTL can be
-    /// derived.
+    /// Gives a value its full TTL from `now`, if its version is from the future and the TTL is
+    /// known.
     fn restart_ttl(&mut self, now: &Now, key: &Key, version: Version, expires: Time) {
-        if is_from_future(version, now.wall) && !is_above_future(version) {
+        if is_from_future(version, now.wall) && !has_derived_time(version) {
             // The writer added the TTL to its wall clock, but its version may be up to `MAX_AHEAD`
             // ahead of that clock. Adding the same margin keeps the deadline from being early.
             let ttl = (expires + MAX_AHEAD).since(version.time);

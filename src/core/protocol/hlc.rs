@@ -212,6 +212,6 @@ pub fn is_from_future(version: Version, now: Time) -> bool {
 
 /// Returns `true` if the timestamp of `version` was derived from another version rather than from a
 /// clock: see [`HybridClock::next_above`].
-pub(crate) fn is_above_future(version: Version) -> bool {
+pub(crate) fn has_derived_time(version: Version) -> bool {
     version.counter >= ABOVE_FUTURE
 }

@@ -68,7 +68,7 @@ impl Tally {
         }
     }
 
-    /// Records that `node` will not acknowledge. Does nothing if it already has.
+    /// Records that `node` will not acknowledge. An earlier acknowledgement still counts.
     pub(crate) fn fail(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
             votes.failed |= votes.bit(node) & !votes.acked;

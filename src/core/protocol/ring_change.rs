@@ -271,7 +271,10 @@ impl RingChange {
             let has_advanced = match &mut self.machine {
                 ChangeMachine::Rebalance(rebalance) => rebalance.advance(run),
                 ChangeMachine::Rejoin(rejoin) => rejoin.advance(run),
-                ChangeMachine::Repair(repair) => repair.advance(run),
+                ChangeMachine::Repair(repair) => {
+                    repair.advance(run);
+                    true
+                }
             };
             if !has_advanced {
                 return ChangeStep::Wait;

@@ -22,7 +22,7 @@
 //!
 //! 1. [`SharedReads::join`] for each outvoted request.
 //! 2. [`SharedReads::take_due`] when a pause is over, and starts the returned get.
-//! 3. [`SharedReads::read_again`] if that get is outvoted too.
+//! 3. [`SharedReads::try_read_again`] if that get is outvoted too.
 //! 4. [`SharedReads::on_outcome`] when the task has an outcome, or [`SharedReads::on_refusal`] if
 //!    it cannot start; and then [`SharedReads::end_or_repeat`].
 //!
@@ -52,7 +52,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::request::{ClientOp, ClientRequest};
-use super::task::{Task, Tasks};
+use super::task::{Task, TaskMode, Tasks};
 use crate::node::local::Local;
 use crate::node::{NodeEvent, Now};
 use crate::protocol::envelope::{OperationId, TaskId};
@@ -141,8 +141,7 @@ impl SharedReads {
             reads.insert(id, read);
         }
 
-        task.is_update = true;
-        task.is_waiting = true;
+        task.mode = TaskMode::Waiting;
         Operation::update(
             task.current_plan(local),
             task.key().clone(),
@@ -194,7 +193,7 @@ impl SharedReads {
 
     /// Schedules another get after `ballot` outvoted a shared read's `task`. Returns `false` if the
     /// read has waited long enough and must become an update.
-    pub(super) fn read_again(
+    pub(super) fn try_read_again(
         &mut self,
         now: &Now,
         local: &Local,

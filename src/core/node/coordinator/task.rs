@@ -32,6 +32,18 @@ pub(super) enum TaskOwner {
     SharedRead,
 }
 
+/// How a task runs. It only ever moves down this list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TaskMode {
+    /// A get or a put.
+    Plain,
+    /// An outvoted get or put that waits for a shared read. Its operation is an update that never
+    /// begins.
+    Waiting,
+    /// An update, or an outvoted put whose wait is over.
+    Update,
+}
+
 /// Identifies one of the reads or writes (*steps*) that a procedure is running concurrently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct StepId {
@@ -70,9 +82,7 @@ pub struct Task {
     pub(super) owner: TaskOwner,
     pub(super) request: ClientRequest,
     pub(super) started: Time,
-    pub(super) is_update: bool,
-    /// Set while an outvoted get or put waits for a shared read. `is_update` is then set too.
-    pub(super) is_waiting: bool,
+    pub(super) mode: TaskMode,
     pub(super) written: Option<Entry>,
     pub(super) existed: bool,
     pub(super) retried_for_skew: bool,
@@ -106,8 +116,7 @@ impl Task {
             sent: SentRequests::new(now.monotonic, request.deadline),
             request,
             started: now.monotonic,
-            is_update: false,
-            is_waiting: false,
+            mode: TaskMode::Plain,
             written: None,
             existed,
             retried_for_skew: false,
@@ -179,7 +188,7 @@ impl Task {
             key: self.request.key.clone(),
             level: self.request.level,
             is_write: matches!(self.request.op, ClientOp::Put { .. } | ClientOp::Change { .. }),
-            is_update: self.is_update,
+            is_update: self.mode != TaskMode::Plain,
             effect,
             written: self.written.clone(),
             existed: self.existed,
@@ -236,11 +245,11 @@ impl Task {
     /// Moves the operation to this node's current topology, after the epoch has changed.
     pub(super) fn replan(&mut self, local: &mut Local, operation: &mut Operation) {
         let topology = local.replica.topology();
-        if self.is_update {
+        if self.mode != TaskMode::Plain {
             // An update needs no plan here, because `prepare` makes one for each ballot.
             self.planned.epoch = topology.epoch();
             // An outvoted put must not count the acknowledgements of the old epoch.
-            if self.is_waiting {
+            if self.mode == TaskMode::Waiting {
                 self.next_attempt();
             }
             operation.replan_update();

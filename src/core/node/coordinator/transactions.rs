@@ -68,12 +68,23 @@ struct RunningProcedure {
     /// No step starts after this monotonic time.
     deadline: Time,
     step_timeout: Duration,
-    /// The results of the current steps, by step number.
-    results: BTreeMap<usize, StepResult>,
-    /// The task of each current step, or `None` if the step has not started.
-    tasks: Vec<Option<TaskId>>,
-    /// The `Unblock` procedure that this one is waiting for.
-    awaited: Option<ProcedureId>,
+    wait: Wait,
+}
+
+/// What a procedure is waiting for.
+#[derive(Debug)]
+enum Wait {
+    /// Its turn: it is new, paused or just unblocked. It resumes with these results.
+    Turn(Vec<StepResult>),
+    /// The results of its steps.
+    Steps {
+        /// The task of each step, or `None` if the step has not started.
+        tasks: Vec<Option<TaskId>>,
+        /// The results so far, by step number.
+        results: BTreeMap<usize, StepResult>,
+    },
+    /// The end of this `Unblock` procedure, or its own deadline.
+    Unblock(ProcedureId),
 }
 
 impl RunningProcedure {
@@ -86,9 +97,7 @@ impl RunningProcedure {
             level: Level::Quorum,
             deadline: Time::NEVER,
             step_timeout: SWEEP_EVERY,
-            results: BTreeMap::new(),
-            tasks: Vec::new(),
-            awaited: None,
+            wait: Wait::Turn(Vec::new()),
         }
     }
 }
@@ -178,17 +187,20 @@ impl Procedures {
     }
 
     /// Records the tasks that the coordinator has started for [`Next::Steps`].
-    pub(super) fn on_steps_started(&mut self, id: &ProcedureId, tasks: Vec<Option<TaskId>>) {
-        if let Some(running) = self.running.get_mut(id) {
-            running.tasks = tasks;
+    pub(super) fn on_steps_started(&mut self, id: &ProcedureId, started: Vec<Option<TaskId>>) {
+        if let Some(running) = self.running.get_mut(id)
+            && let Wait::Steps { tasks, .. } = &mut running.wait
+        {
+            *tasks = started;
         }
     }
 
     /// Records a step's result, and resumes the procedure once all results are in.
     pub(super) fn on_step_result(&mut self, now: &Now, step: &StepId, result: StepResult) {
         let Some(running) = self.running.get_mut(&step.procedure) else { return };
-        running.results.insert(step.number, result);
-        if running.results.len() == running.tasks.len() {
+        let Wait::Steps { tasks, results } = &mut running.wait else { return };
+        results.insert(step.number, result);
+        if results.len() == tasks.len() {
             self.resume_soon(now, step.procedure.clone());
         }
     }
@@ -217,13 +229,11 @@ impl Procedures {
         let Some(mut running) = self.running.remove(&id) else { return Next::Nothing };
 
         // End the procedure's wait, and collect the results to pass to it.
-        let mut results: Vec<StepResult> =
-            std::mem::take(&mut running.results).into_values().collect();
-        if let Some(error) = timeout_error {
-            results.push(Err(error));
-        }
-        running.awaited = None;
-        running.tasks.clear();
+        let mut results = match std::mem::replace(&mut running.wait, Wait::Turn(Vec::new())) {
+            Wait::Turn(results) => results,
+            Wait::Steps { results, .. } => results.into_values().collect(),
+            Wait::Unblock(_) => timeout_error.into_iter().map(Err).collect(),
+        };
 
         let is_late = now.monotonic >= running.deadline;
         loop {
@@ -276,13 +286,13 @@ impl Procedures {
         id: &ProcedureId,
         stall_of: impl Fn(TaskId) -> Option<(&'a Key, MissingReplicas)>,
     ) -> Option<Box<StepFailure>> {
-        let awaited = self.running.get(id)?.awaited.as_ref()?;
+        let Wait::Unblock(awaited) = &self.running.get(id)?.wait else { return None };
         let ProcedureId::Unblock { key, .. } = awaited else { return None };
 
         // Find a step of the cleanup that is waiting for replicas.
-        let stall = match self.running.get(awaited) {
-            Some(cleanup) => cleanup.tasks.iter().flatten().copied().find_map(stall_of),
-            None => None,
+        let stall = match self.running.get(awaited).map(|cleanup| &cleanup.wait) {
+            Some(Wait::Steps { tasks, .. }) => tasks.iter().flatten().copied().find_map(stall_of),
+            _ => None,
         };
         let Some((stalled_key, missing)) = stall else {
             return Some(StepFailure::too_late(key.clone()));
@@ -307,9 +317,10 @@ impl Procedures {
             local.emit(NodeEvent::Phase { operation, phase, round_trips });
         }
 
-        // The coordinator fills in the tasks once it has started them.
         let deadline = running.deadline.min(now.monotonic + running.step_timeout);
-        self.running.insert(id, RunningProcedure { tasks: vec![None; steps.len()], ..running });
+        // The coordinator fills in the tasks once it has started them.
+        let wait = Wait::Steps { tasks: vec![None; steps.len()], results: BTreeMap::new() };
+        self.running.insert(id, RunningProcedure { wait, ..running });
 
         let mut requests = Vec::with_capacity(steps.len());
         for (key, step) in steps {
@@ -434,7 +445,7 @@ impl Procedures {
             self.resume_soon(now, shared.clone());
         }
 
-        running.awaited = Some(shared);
+        running.wait = Wait::Unblock(shared);
         self.timers.insert((running.deadline, id.clone()));
         self.running.insert(id, running);
     }
@@ -443,9 +454,8 @@ impl Procedures {
     fn resume_waiters(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
         let mut released = Vec::new();
         for (id, running) in &mut self.running {
-            if running.awaited.as_ref() == Some(ended) {
-                running.awaited = None;
-                running.results = Blocker::results(conclusion).into_iter().enumerate().collect();
+            if matches!(&running.wait, Wait::Unblock(awaited) if awaited == ended) {
+                running.wait = Wait::Turn(Blocker::results(conclusion));
                 self.timers.remove(&(running.deadline, id.clone()));
                 released.push(id.clone());
             }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
-use super::task::Task;
+use super::task::{Task, TaskMode};
 use crate::node::local::Local;
 use crate::protocol::envelope::TaskId;
 use crate::protocol::operation::{Goal, NodeList, Operation};
@@ -29,7 +29,7 @@ impl UpdateQueues {
         goal: Goal,
         absent: NodeList,
     ) -> Operation {
-        task.is_update = true;
+        task.mode = TaskMode::Update;
         let mut operation =
             Operation::update(plan, task.key().clone(), goal, absent, task.request.deadline);
         // Background work gives up instead of backing off when it competes with another update.

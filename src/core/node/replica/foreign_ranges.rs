@@ -12,16 +12,17 @@ use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
-/// Returns the ranges, ascending, that `node` was to gain in the change of `previous`, if `next`
+/// Returns the ranges, ascending, that `node` was to gain in the change of `previous`, if `adopted`
 /// shows that this change has aborted. The node drops them, unless it has other foreign data.
 pub(super) fn dropped_ranges(
     node: NodeId,
     previous: &Topology,
-    next: &Topology,
+    adopted: &Topology,
 ) -> Vec<TokenRange> {
     let could_abort = matches!(previous.stage(), Some(Stage::Fencing | Stage::Copying));
-    let has_ended = next.stage().is_none();
-    let is_aborted = could_abort && has_ended && previous.record().members == next.record().members;
+    let has_ended = adopted.stage().is_none();
+    let is_aborted =
+        could_abort && has_ended && previous.record().members == adopted.record().members;
     if !is_aborted {
         return Vec::new();
     }
@@ -33,20 +34,20 @@ pub(super) fn dropped_ranges(
     gains.map(|moved| moved.range).collect()
 }
 
-/// Returns `true` if going from `previous` to `next` may leave a node with foreign data. The node
-/// may have missed any number of topologies in between.
-pub(super) fn may_leave_foreign_data(previous: &Topology, next: &Topology) -> bool {
+/// Returns `true` if going from `previous` to `adopted` may leave a node with foreign data. The
+/// node may have missed any number of topologies in between.
+pub(super) fn may_leave_foreign_data(previous: &Topology, adopted: &Topology) -> bool {
     // A node that knew no ring yet has no ranges to lose.
     if previous.record().members.is_empty() {
         return false;
     }
-    match next.stage() {
-        // A change is running. If the node has missed the topology from which it started, an
-        // earlier change may have taken ranges away.
-        Some(_) => previous.epoch().next() < next.first_epoch(),
+    match adopted.stage() {
+        // A change is running, and `first_epoch` is the epoch of its first stage. If the node has
+        // missed the topology just before that, an earlier change may have taken ranges away.
+        Some(_) => previous.epoch().next() < adopted.first_epoch(),
         // No change is running. The node may hold data for any ring of `previous`, so each of those
         // rings must equal the present one, or some ranges may be foreign now.
-        None => rings(previous).any(|ring| !ring.is_empty() && ring != next.record().members),
+        None => rings(previous).any(|ring| !ring.is_empty() && ring != adopted.record().members),
     }
 }
 

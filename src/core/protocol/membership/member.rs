@@ -166,25 +166,31 @@ impl RemoteMember {
             return None;
         }
 
-        let old_state = self.state();
         let is_convicted = self.phi(now, options) >= options.detector.convict_at;
         self.suspicion.first_hand = is_convicted && !is_isolated;
-
-        // An isolated observer changes nothing that it gossips, and does not rely on other
-        // observers.
-        let state = if is_isolated { &mut self.local_state } else { &mut self.record.state };
-        let is_seconded = self.suspicion.seconded && !is_isolated;
-        let timeout = if is_seconded { options.suspicion } else { options.lone_suspicion() };
+        if !is_convicted {
+            return None;
+        }
 
         // A convicted member becomes a suspect first, and is declared dead after the timeout.
-        if is_convicted && *state == Up {
-            *state = Suspect;
-            self.suspicion.since = now;
-            if !is_isolated {
-                self.suspicion.seconded = false;
+        let old_state = self.state();
+        if is_isolated {
+            // The observer changes nothing that it gossips, and does not rely on other observers.
+            if self.local_state == Up {
+                self.local_state = Suspect;
+                self.suspicion.since = now;
+            } else if now.since(self.suspicion.since) >= options.lone_suspicion() {
+                self.local_state = Down;
             }
-        } else if is_convicted && now.since(self.suspicion.since) >= timeout {
-            *state = Down;
+        } else if self.record.state == Up {
+            self.record.state = Suspect;
+            self.suspicion = Suspicion { since: now, first_hand: true, seconded: false };
+        } else {
+            let timeout =
+                if self.suspicion.seconded { options.suspicion } else { options.lone_suspicion() };
+            if now.since(self.suspicion.since) >= timeout {
+                self.record.state = Down;
+            }
         }
         self.event(old_state, now, options)
     }

@@ -65,25 +65,19 @@ use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Time, Version};
 /// The state of [`Operation::Get`].
 #[derive(Debug)]
 pub struct Get {
+    state: GetState,
+    phase: Phase,
+    /// The replies to the read. They keep arriving during the write-back.
     pub(super) read: QuorumRead,
-    /// The newest entry of the quorum, once it is known.
-    winner: Option<Entry>,
-    /// The replicas and the quorum for the write-back.
+    /// The replicas and the quorum for a write-back.
     write_plan: WritePlan,
-    /// The write-back of the winner. Boxed, because replicas usually agree.
-    write_back: Option<Box<QuorumWrite>>,
-    /// The plan for reading again, if the ring has changed during the write-back.
-    newer_plan: Option<Box<ReadPlan>>,
-    /// The replicas that were read and have stored the write-back. Unlike the votes in
-    /// `write_back`, this survives a ring change.
-    written_back: NodeList,
     /// Set if the level is a majority, so the answer waits until a write quorum has the winner.
     is_blocking: bool,
     /// See [`Operation::heed_ballots`].
     pub(super) heeds_ballots: bool,
     /// The highest ballot in the replies.
     ballot: Version,
-    state: GetState,
+    /// A newer topology that a replica has sent, until the driver gets it.
     replan: PendingReplan,
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
@@ -98,9 +92,10 @@ pub struct Get {
     deadline: Time,
 }
 
+/// How far the get is, as its driver sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum GetState {
-    /// The get is reading, or writing back if `write_back` is set. The client is waiting.
+    /// The client is waiting.
     Open,
     /// The client has its answer. Replies may still arrive.
     Answered,
@@ -109,10 +104,29 @@ enum GetState {
     Closed,
 }
 
+/// What the get asks of the replicas. It stays in its phase after it has answered.
+#[derive(Debug)]
+enum Phase {
+    Reading,
+    /// Boxed, because replicas usually agree, and most gets never come here.
+    WritingBack(Box<WriteBack>),
+}
+
+#[derive(Debug)]
+struct WriteBack {
+    winner: Entry,
+    write: QuorumWrite,
+    /// The replicas that were read and have stored the winner since. Unlike the votes in `write`,
+    /// this survives a ring change.
+    stored_by: NodeList,
+    /// The plan for reading again, if the ring has changed during the write-back.
+    newer_plan: Option<ReadPlan>,
+}
+
 /// What the replies so far mean for an open get.
 enum Verdict {
-    /// The client can be answered with the winner.
-    Ready,
+    /// The client can be answered with this winner, or with `None` if the key has no entry.
+    Found(Option<Entry>),
     /// The read or the write-back needs more replies.
     Pending,
     /// The ballot of an update is above the winner.
@@ -135,16 +149,13 @@ impl Operation {
         deadline: Time,
     ) -> Operation {
         Operation::Get(Get {
+            state: GetState::Open,
+            phase: Phase::Reading,
             read: QuorumRead::new(staying_first(plan, &write_plan), key, cache, absent),
-            winner: None,
             write_plan,
-            write_back: None,
-            newer_plan: None,
-            written_back: NodeList::NONE,
             is_blocking: plan.blocking_repair,
             heeds_ballots: false,
             ballot: Version::ZERO,
-            state: GetState::Open,
             replan: PendingReplan::default(),
             timed_out: false,
             retry_at: now + WIDEN_AFTER,
@@ -160,47 +171,54 @@ impl Get {
     /// Returns the next step: see the state diagram at the top.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
-        if self.state == GetState::Open {
-            match self.advance() {
-                Verdict::Ready => return self.answer(),
-                Verdict::Pending => {}
-                Verdict::Outvoted => self.state = GetState::Outvoted,
-                // A replica has sent a newer topology, under which the get may still succeed.
-                Verdict::Lost if self.replan.topology.is_some() => {}
-                Verdict::Lost => return self.give_up(Outcome::Failed),
-            }
-
-            // The deadline comes after the verdict, so that a get with a quorum still succeeds.
-            if self.timed_out {
-                return self.give_up(Outcome::Indeterminate);
-            }
-            if let Some(topology) = self.replan.topology.take() {
-                return Step::Replan(topology);
-            }
-        }
-
-        // The state may have changed above. An answered get stays only for late replies.
         match self.state {
-            GetState::Outvoted => {
-                self.state = GetState::Closed;
-                Step::Outvoted(Goal::Get { ballot: self.ballot })
-            }
+            GetState::Open => self.poll_open(),
+            // An answered get stays only for its repairs and for late replies.
             GetState::Answered if self.timed_out || self.is_quiet() => {
                 self.state = GetState::Closed;
                 Step::Drained
             }
-            GetState::Open | GetState::Answered => self.next_send(),
+            GetState::Answered => self.next_send(),
+            GetState::Outvoted => self.report_outvoted(),
             GetState::Closed => Step::Drained,
         }
     }
 
-    /// Returns the next request of the write-back if one has begun, or else of the read.
+    /// Returns the next step while the client is waiting. The first case that applies decides.
+    #[inline]
+    fn poll_open(&mut self) -> Step<'_> {
+        let verdict = self.advance();
+        let newer_topology = self.replan.topology.take();
+        match (verdict, newer_topology) {
+            // A get that has its quorum succeeds, or one that has lost it fails, even at the
+            // deadline.
+            (Verdict::Found(winner), _) => self.answer(winner),
+            (Verdict::Lost, None) => self.give_up(Outcome::Failed),
+            _ if self.timed_out => self.give_up(Outcome::Indeterminate),
+
+            (Verdict::Pending, None) => self.next_send(),
+            (Verdict::Outvoted, None) => self.report_outvoted(),
+
+            // Under the newer topology, even a get that has lost its quorum may still succeed.
+            (Verdict::Pending | Verdict::Lost, Some(topology)) => Step::Replan(topology),
+            // The driver gets the topology first, so that its next attempt uses it.
+            (Verdict::Outvoted, Some(topology)) => {
+                self.state = GetState::Outvoted;
+                Step::Replan(topology)
+            }
+        }
+    }
+
+    /// Returns the next request of the present phase.
     #[inline]
     fn next_send(&mut self) -> Step<'_> {
-        let Some(write_back) = &mut self.write_back else { return self.read.poll() };
+        let write = match &mut self.phase {
+            Phase::Reading => return self.read.poll(),
+            Phase::WritingBack(write_back) => &mut write_back.write,
+        };
         let may_ask_new_replicas = true;
-        match write_back.progress.next_send(may_ask_new_replicas) {
-            Some(replica) => replica.step(&write_back.request),
+        match write.progress.next_send(may_ask_new_replicas) {
+            Some(replica) => replica.step(&write.request),
             None => Step::Wait,
         }
     }
@@ -208,19 +226,18 @@ impl Get {
     /// Advances an open get, by queuing the requests that it needs next.
     #[inline]
     fn advance(&mut self) -> Verdict {
-        if let Some(write_back) = &self.write_back {
-            return match write_back.progress.tally.verdict() {
-                VoteResult::Won => Verdict::Ready,
+        if let Phase::WritingBack(write_back) = &self.phase {
+            return match write_back.write.progress.tally.verdict() {
+                VoteResult::Won => Verdict::Found(Some(write_back.winner.clone())),
                 VoteResult::Pending => Verdict::Pending,
-                VoteResult::Lost if write_back.is_outvoted() => Verdict::Outvoted,
+                VoteResult::Lost if write_back.write.is_outvoted() => Verdict::Outvoted,
                 VoteResult::Lost => Verdict::Lost,
             };
         }
 
         match self.read.progress.tally.verdict() {
-            VoteResult::Won if self.read.ensure_value() => return self.pick_winner(),
-            // A quorum has answered, but the value of the newest version has not arrived yet.
-            VoteResult::Won => {}
+            VoteResult::Won if self.read.has_newest_value() => return self.pick_winner(),
+            VoteResult::Won => self.read.ask_for_newest_value(),
             VoteResult::Pending => self.read.ask_quorum(),
             VoteResult::Lost => return Verdict::Lost,
         }
@@ -230,8 +247,8 @@ impl Get {
     /// Ends the read, and starts a write-back if one is needed.
     #[inline]
     fn pick_winner(&mut self) -> Verdict {
-        self.winner = self.read.finish();
-        let newest = self.winner.as_ref().map(|winner| winner.version);
+        let winner = self.read.finish();
+        let newest = winner.as_ref().map(|winner| winner.version);
 
         // An update with a ballot above the winner may write without having seen the winner. A
         // ballot at or below a floor is harmless, because it can no longer be accepted.
@@ -246,73 +263,62 @@ impl Get {
         let is_moving = self.is_blocking && self.write_plan.next.is_some();
         let needs_write_back =
             is_moving || self.read.versions().any(|(_, version)| version != newest);
-        if needs_write_back { self.start_write_back() } else { Verdict::Ready }
+        match winner {
+            Some(winner) if needs_write_back => self.start_write_back(winner),
+            winner => Verdict::Found(winner),
+        }
     }
 
     /// Sends the winner to stale replicas.
-    ///
-    /// If the level is a majority and no write quorum is known to have the winner, writes to every
-    /// live replica that may lack it, and returns `Pending` so that the client waits. Otherwise
-    /// writes only to replicas known to be stale.
-    fn start_write_back(&mut self) -> Verdict {
-        let Some(winner) = &self.winner else { return Verdict::Ready };
-        let mut write_back = self.new_write_back(winner);
+    fn start_write_back(&mut self, winner: Entry) -> Verdict {
+        let key = self.read.key.clone();
+        let absent = self.read.progress.absent;
+        let mut write =
+            QuorumWrite::new(self.write_plan, key, winner.clone(), Origin::ReadRepair, absent);
+        write.heeds_ballots = self.heeds_ballots && self.is_blocking;
         for (node, version) in self.read.versions() {
             if version >= Some(winner.version) {
-                write_back.count_as_stored(node);
+                write.count_as_stored(node);
             }
         }
 
-        let write_back = self.write_back.insert(write_back);
-        if self.is_blocking && write_back.progress.tally.verdict() != VoteResult::Won {
-            write_back.send_to_alive();
-            return Verdict::Pending;
-        }
+        let verdict = if self.is_blocking && write.progress.tally.verdict() != VoteResult::Won {
+            // The client waits for a write quorum, so write to every replica that may lack it.
+            write.send_to_alive();
+            Verdict::Pending
+        } else {
+            // Repair in the background. Of the replicas that replied, this reaches only the stale
+            // ones, because `send_to` skips those counted above.
+            write.send_to(|node| self.read.progress.acks.contains(node));
+            Verdict::Found(Some(winner.clone()))
+        };
 
-        // Of the replicas that replied, this reaches only the stale ones, because `send_to` skips
-        // those counted above.
-        write_back.send_to(|node| self.read.progress.acks.contains(node));
-        Verdict::Ready
-    }
-
-    fn new_write_back(&self, winner: &Entry) -> Box<QuorumWrite> {
-        let key = self.read.key.clone();
-        let absent = self.read.progress.absent;
-        let mut write_back = Box::new(QuorumWrite::new(
-            self.write_plan,
-            key,
-            winner.clone(),
-            Origin::ReadRepair,
-            absent,
-        ));
-        write_back.heeds_ballots = self.heeds_ballots && self.is_blocking;
-        write_back
+        let write_back = WriteBack { winner, write, stored_by: NodeList::NONE, newer_plan: None };
+        self.phase = Phase::WritingBack(Box::new(write_back));
+        verdict
     }
 
     /// Answers the client with the winner.
-    fn answer(&mut self) -> Step<'static> {
+    fn answer(&mut self, winner: Option<Entry>) -> Step<'static> {
         self.state = GetState::Answered;
 
-        // The write-backs that the driver has withheld are no longer needed.
-        if let Some(write_back) = &mut self.write_back {
-            write_back.progress.set_state(Idle, |replica| replica.state == Withheld);
-        }
+        let mut repaired = NodeList::NONE;
+        if let Phase::WritingBack(write_back) = &mut self.phase {
+            // The write-backs that the driver has withheld are no longer needed.
+            write_back.write.progress.set_state(Idle, |replica| replica.state == Withheld);
 
-        // Report only stale replicas as repaired. A replica that was slow to answer the read got
-        // the write-back too, but may have had the winner all along.
-        let written_back = self.written_back.as_slice().iter().copied();
-        let repaired = written_back.filter(|&node| self.was_stale(node)).collect();
-        Step::Answer(Outcome::Found {
-            entry: self.winner.clone(),
-            acks: self.read.progress.acks,
-            repaired,
-        })
+            // Report only stale replicas as repaired. A replica that was slow to answer the read
+            // got the write-back too, but may have had the winner all along.
+            let stored_by = write_back.stored_by.as_slice().iter().copied();
+            let newest = write_back.winner.version;
+            repaired = stored_by.filter(|&node| self.read.was_stale(node, newest)).collect();
+        }
+        Step::Answer(Outcome::Found { entry: winner, acks: self.read.progress.acks, repaired })
     }
 
-    /// Returns `true` if `node` replied to the read with no version, or one below the winner.
-    fn was_stale(&self, node: NodeId) -> bool {
-        let newest = self.winner.as_ref().map(|winner| winner.version);
-        self.read.versions().any(|(replica, version)| replica == node && version < newest)
+    fn report_outvoted(&mut self) -> Step<'static> {
+        self.state = GetState::Closed;
+        Step::Outvoted(Goal::Get { ballot: self.ballot })
     }
 
     /// Answers without a quorum. Repairs stop too.
@@ -325,22 +331,25 @@ impl Get {
         self.state == GetState::Open
     }
 
-    /// Describes the quorum that is missing: the write-back's if one has begun, or else the read's.
+    /// Describes the quorum that the present phase is missing.
     pub(super) fn missing(&self) -> MissingReplicas {
-        match &self.write_back {
-            Some(write_back) => {
+        match &self.phase {
+            Phase::Reading => self.read.missing(),
+            Phase::WritingBack(write_back) => {
                 let blames_in_flight = true;
-                let acks = write_back.progress.nodes(is_done);
-                MissingReplicas { acks, ..write_back.missing(blames_in_flight) }
+                let acks = write_back.write.progress.nodes(is_done);
+                MissingReplicas { acks, ..write_back.write.missing(blames_in_flight) }
             }
-            None => self.read.missing(),
         }
     }
 
     /// Returns `true` if no request is queued or in flight.
     fn is_quiet(&self) -> bool {
-        self.read.progress.is_quiet()
-            && self.write_back.as_ref().is_none_or(|write_back| write_back.progress.is_quiet())
+        let is_read_quiet = self.read.progress.is_quiet();
+        match &self.phase {
+            Phase::Reading => is_read_quiet,
+            Phase::WritingBack(write_back) => is_read_quiet && write_back.write.progress.is_quiet(),
+        }
     }
 }
 
@@ -349,7 +358,6 @@ impl Get {
     /// Passes a reply or a refusal to the read or to the write-back.
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let is_reading = self.write_back.is_none() && self.state != GetState::Answered;
         let was_read = self.read.progress.get_if_asked(from).is_some();
         match answer {
             Ok(Reply::Value { entry, floor, ballot, .. }) if was_read => {
@@ -363,28 +371,8 @@ impl Get {
                 self.on_read_reply(from, version, ballot);
             }
             Ok(reply) => self.on_other_reply(from, reply, was_read),
-            Err(refusal) if is_reading => self.read.on_refusal(from, refusal, &mut self.replan),
-            Err(refusal) => self.on_late_refusal(from, refusal),
+            Err(refusal) => self.on_refusal(from, refusal),
         }
-    }
-
-    /// Handles a reply to the write-back, or to a topology that was sent to a replica that is
-    /// behind. `was_read` is set if the get has also sent that replica a read.
-    fn on_other_reply(&mut self, from: NodeId, reply: Reply, was_read: bool) {
-        let Some(write_back) = &mut self.write_back else {
-            if let Reply::Fenced { epoch, .. } = reply {
-                self.read.progress.on_fenced(from, epoch);
-            }
-            return;
-        };
-
-        if let Some(ballot) = reply.ballot() {
-            self.ballot = self.ballot.max(ballot);
-        }
-        if was_read && matches!(reply, Reply::Stored { .. }) {
-            self.written_back.push(from);
-        }
-        write_back.on_reply(from, Ok(reply), &mut self.replan);
     }
 
     /// Acts on the `version` that a replica has reported, which may shorten the write-back or make
@@ -395,81 +383,104 @@ impl Get {
             return;
         }
 
-        // If a quorum now agrees on an older version, the get returns that one. After a ring
-        // change it cannot, because the replicas that were read may no longer be a quorum.
-        let has_ring_changed = self.newer_plan.is_some();
-        if !has_ring_changed && self.read.fall_back(&self.write_plan, self.ballot) {
-            self.discard_winner();
+        // If a quorum now agrees on an older version, the next poll picks that one as the winner.
+        // After a ring change it cannot, because the replicas that were read may no longer be a
+        // quorum.
+        let has_ring_changed = match &self.phase {
+            Phase::Reading => false,
+            Phase::WritingBack(write_back) => write_back.newer_plan.is_some(),
+        };
+        if !has_ring_changed && self.read.try_fall_back(&self.write_plan, self.ballot) {
+            self.phase = Phase::Reading;
             return;
         }
 
         // A replica that has the winner, or a newer version, needs no write-back.
-        let Some(write_back) = &mut self.write_back else { return };
-        if version >= Some(write_back.version) && !write_back.is_outvoted_by(ballot) {
-            write_back.count_as_stored(from);
+        let Phase::WritingBack(write_back) = &mut self.phase else { return };
+        let write = &mut write_back.write;
+        if version >= Some(write.version) && !write.is_outvoted_by(ballot) {
+            write.count_as_stored(from);
         }
 
         // After the last reply the write-back is no longer speculative, so send what was withheld.
-        if !self.read.awaits_version() && write_back.progress.tally.verdict() == VoteResult::Pending
-        {
-            write_back.progress.release();
+        if !self.read.awaits_version() && write.progress.tally.verdict() == VoteResult::Pending {
+            write.progress.release();
         }
     }
 
-    /// Handles a refusal that arrives after the read phase. A refusal does not name its request.
-    /// `Recovering` is taken to refuse the read, and any other refusal the write-back.
-    fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
-        if let Some(write_back) = &mut self.write_back {
-            let is_current_owner = self.write_plan.current.replicas.contains(from);
-            match refusal {
-                // The replica is gaining the key in a ring change, and already has the range's
-                // floor. The current owners were in sync when that floor was raised, so whichever
-                // of them streams the range will send the winner. The replica counts as having it.
-                Refusal::BelowFloor { floor }
-                    if floor >= write_back.version && !is_current_owner =>
-                {
-                    write_back.count_as_stored(from);
-                    return;
+    /// Handles a reply to the write-back, or to a topology that was sent to a replica that is
+    /// behind. `was_read` is set if the get has also sent that replica a read.
+    fn on_other_reply(&mut self, from: NodeId, reply: Reply, was_read: bool) {
+        match &mut self.phase {
+            Phase::Reading => {
+                if let Reply::Fenced { epoch, .. } = reply {
+                    self.read.progress.on_fenced(from, epoch);
                 }
-                Refusal::Recovering => {}
-                refusal => write_back.on_reply(from, Err(refusal), &mut self.replan),
+            }
+            Phase::WritingBack(write_back) => {
+                if let Some(ballot) = reply.ballot() {
+                    self.ballot = self.ballot.max(ballot);
+                }
+                if was_read && matches!(reply, Reply::Stored { .. }) {
+                    write_back.stored_by.push(from);
+                }
+                write_back.write.on_reply(from, Ok(reply), &mut self.replan);
             }
         }
-
-        // The replica may have refused the read after all, so stop waiting for its read reply.
-        self.read.progress.set_state(Idle, |replica| replica.node == from && replica.is_pending());
-
-        if self.state == GetState::Open {
-            self.discard_winner_if_deleted();
-        }
     }
 
-    /// Discards the winner if a floor has refused its write-back.
+    /// Handles a refusal. It does not name its request, so during the write-back its reason has to
+    /// tell which phase it is about.
+    fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
+        let write = match &mut self.phase {
+            Phase::Reading if self.state == GetState::Answered => {
+                return self.read.give_up_on(from);
+            }
+            Phase::Reading => return self.read.on_refusal(from, refusal, &mut self.replan),
+            Phase::WritingBack(write_back) => &mut write_back.write,
+        };
+
+        let is_new_owner = !self.write_plan.current.replicas.contains(from);
+        match refusal {
+            // About the write-back. The replica is gaining the key in a ring change, and has the
+            // floor of its range before the data. That floor was raised only when the current
+            // owners were in sync, so the transfer from any of them will bring the winner.
+            Refusal::BelowFloor { floor } if is_new_owner && floor >= write.version => {
+                write.count_as_stored(from);
+                return;
+            }
+            // Taken to be about the read, because a recovering replica normally takes writes.
+            Refusal::Recovering => self.read.give_up_on(from),
+            // About either, so it counts for both.
+            refusal => {
+                write.on_reply(from, Err(refusal), &mut self.replan);
+                self.read.give_up_on(from);
+            }
+        }
+        self.discard_winner_if_deleted();
+    }
+
+    /// Returns to the read if a floor has refused the write-back, and the client is still waiting.
     ///
     /// A healthy replica then lacks the winner although its floor covers that version, so the key
     /// was deleted and the tombstone purged. A deleted value must never reappear (KV-7).
     fn discard_winner_if_deleted(&mut self) {
-        let Some(write_back) = &self.write_back else { return };
-        if write_back.floor.is_none() {
+        let Phase::WritingBack(write_back) = &self.phase else { return };
+        if self.state != GetState::Open || write_back.write.floor.is_none() {
             return;
         }
-        self.read.forget(write_back.version);
-        self.discard_winner();
+        let newer_plan = write_back.newer_plan;
+        self.read.forget(write_back.winner.version);
+        self.phase = Phase::Reading;
 
         // After a ring change, the replicas that were read may no longer be a quorum.
-        if let Some(plan) = self.newer_plan.take() {
+        if let Some(plan) = newer_plan {
             let may_keep_answers = false;
-            self.replan_read(*plan, may_keep_answers);
+            self.replan_read(plan, may_keep_answers);
         }
     }
 
-    /// Abandons the write-back, so that the next poll picks a winner again.
-    fn discard_winner(&mut self) {
-        self.winner = None;
-        self.write_back = None;
-        self.written_back = NodeList::NONE;
-    }
-
+    /// Continues the read under a newer plan. Returns `true` if it has kept the replies so far.
     fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {
         self.is_blocking = plan.blocking_repair;
         self.read.replan(staying_first(plan, &self.write_plan), may_keep_answers)
@@ -495,9 +506,9 @@ impl Get {
 
         // Either timer queues the withheld requests again.
         self.withheld_until = Time::NEVER;
-        match &mut self.write_back {
-            Some(write_back) => write_back.progress.release(),
-            None => self.read.progress.release(),
+        match &mut self.phase {
+            Phase::Reading => self.read.progress.release(),
+            Phase::WritingBack(write_back) => write_back.write.progress.release(),
         }
         if now >= self.retry_at {
             self.retry(now);
@@ -508,14 +519,14 @@ impl Get {
     /// read also hedges.
     fn retry(&mut self, now: Time) {
         let mut has_hedged = false;
-        match (self.state, &mut self.write_back) {
-            (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
-            (GetState::Open, None) => has_hedged = self.read.widen(),
-            (GetState::Open, Some(write_back)) if write_back.is_outvoted() => {
-                self.state = GetState::Outvoted
+        match &mut self.phase {
+            _ if self.state != GetState::Open => {}
+            Phase::Reading if now < self.hedge_at => self.read.progress.retry(),
+            Phase::Reading => has_hedged = self.read.widen(),
+            Phase::WritingBack(write_back) if write_back.write.is_outvoted() => {
+                self.state = GetState::Outvoted;
             }
-            (GetState::Open, Some(write_back)) => write_back.retry(),
-            _ => {}
+            Phase::WritingBack(write_back) => write_back.write.retry(),
         }
 
         // Replicas that were asked just now get as much time as the first ones.
@@ -541,7 +552,7 @@ impl Operation {
     /// that unnecessary. The driver may withhold these writes, as it does hedges.
     pub(crate) fn is_speculative(&self) -> bool {
         let Operation::Get(get) = self else { return false };
-        get.is_open() && get.write_back.is_some() && get.read.awaits_version()
+        get.is_open() && matches!(get.phase, Phase::WritingBack(_)) && get.read.awaits_version()
     }
 
     /// Reports that the driver did not send the last request to `node`. If that was a get's hedge
@@ -549,9 +560,9 @@ impl Operation {
     /// lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
     pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
         let Operation::Get(get) = self else { return };
-        let is_first_copy = match &mut get.write_back {
-            Some(write_back) => write_back.progress.withhold(node),
-            None => get.read.progress.withhold(node),
+        let is_first_copy = match &mut get.phase {
+            Phase::Reading => get.read.progress.withhold(node),
+            Phase::WritingBack(write_back) => write_back.write.progress.withhold(node),
         };
         if is_first_copy {
             get.withheld_until = until;
@@ -573,11 +584,12 @@ impl Operation {
 
         get.replan.adopt(plan.epoch);
         get.write_plan = write_plan;
-        if let Some(write_back) = &mut get.write_back {
-            get.newer_plan = Some(Box::new(plan));
-            write_back.replan(write_plan, may_keep_answers)
-        } else {
-            get.replan_read(plan, may_keep_answers)
+        match &mut get.phase {
+            Phase::Reading => get.replan_read(plan, may_keep_answers),
+            Phase::WritingBack(write_back) => {
+                write_back.newer_plan = Some(plan);
+                write_back.write.replan(write_plan, may_keep_answers)
+            }
         }
     }
 

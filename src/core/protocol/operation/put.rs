@@ -228,6 +228,10 @@ impl Put {
         if let Some(step) = self.replan_if_outdated() {
             return Some(step);
         }
+        // The remaining cases apply only to an open put.
+        if self.state != PutState::Open {
+            return None;
+        }
         if let Some(step) = self.close_if_outvoted(verdict) {
             return Some(step);
         }
@@ -236,7 +240,7 @@ impl Put {
         }
 
         let has_missed_quorum = verdict == VoteResult::Lost || self.timed_out;
-        if self.state != PutState::Open || !has_missed_quorum || self.awaits_better_outcome() {
+        if !has_missed_quorum || self.awaits_better_outcome() {
             return None;
         }
         if let Some(step) = self.restart_above_floor() {
@@ -263,7 +267,7 @@ impl Put {
         if verdict != VoteResult::Lost && !self.has_waited {
             return None;
         }
-        if self.state != PutState::Open || self.timed_out || !self.write.is_outvoted() {
+        if self.timed_out || !self.write.is_outvoted() {
             return None;
         }
 
@@ -351,9 +355,9 @@ impl Put {
         Some(Step::NewVersion { above })
     }
 
-    /// Returns `true` if the put may ask for another version.
+    /// Returns `true` if an open put may ask for another version.
     fn may_restart(&self) -> bool {
-        self.state == PutState::Open && !self.timed_out && self.restarts < MAX_NEW_VERSIONS
+        !self.timed_out && self.restarts < MAX_NEW_VERSIONS
     }
 
     /// Returns the version or the floor in a reply, if it is from the future and hides a put that

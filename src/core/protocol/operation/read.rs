@@ -28,7 +28,7 @@
 //!
 //! 1. [`QuorumRead::ask_quorum`] to choose replicas, and [`QuorumRead::poll`] to get the requests.
 //! 2. `on_version`, `on_value` or `on_refusal` for each reply, or `widen` if replies are overdue.
-//! 3. [`QuorumRead::ensure_value`] once a quorum has replied, until it returns `true`.
+//! 3. [`QuorumRead::ask_for_newest_value`] if a quorum has replied, but that value is missing.
 //! 4. [`QuorumRead::finish`] to get the newest entry.
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
@@ -48,8 +48,8 @@ pub struct QuorumRead {
     pub progress: ProgressTracker<Vote>,
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
-    /// The oldest of the other entries, for [`QuorumRead::fall_back`]. Boxed, because usually only
-    /// one replica sends its value.
+    /// The oldest of the other entries, for [`QuorumRead::try_fall_back`]. Boxed, because usually
+    /// only one replica sends its value.
     oldest: Option<Box<(Entry, NodeId)>>,
     /// The highest [floor](crate::protocol#terms) among replicas without an entry. Versions up to
     /// it count as deleted.
@@ -230,16 +230,21 @@ impl QuorumRead {
         self.versions().filter_map(|(_, version)| version).max()
     }
 
-    /// Returns `true` if the value of the newest version has arrived. Otherwise makes sure that a
-    /// replica is being asked for it.
-    #[inline]
-    pub fn ensure_value(&mut self) -> bool {
-        let newest = self.newest();
-        // `None` is below every version: if no replica has an entry, there is no value to wait for.
-        if newest <= self.best.as_ref().map(|(entry, _)| entry.version) {
-            return true;
-        }
+    /// Returns `true` if `node` has replied with no version, or with one below `newest`.
+    pub fn was_stale(&self, node: NodeId, newest: Version) -> bool {
+        self.versions().any(|(replica, version)| replica == node && version < Some(newest))
+    }
 
+    /// Returns `true` if the value of the newest version has arrived.
+    #[inline]
+    pub fn has_newest_value(&self) -> bool {
+        // `None` is below every version: if no replica has an entry, there is no value to wait for.
+        self.newest() <= self.best.as_ref().map(|(entry, _)| entry.version)
+    }
+
+    /// Makes sure that a replica is being asked for the value of the newest version.
+    pub fn ask_for_newest_value(&mut self) {
+        let newest = self.newest();
         let is_fetching = self
             .progress
             .iter()
@@ -247,7 +252,6 @@ impl QuorumRead {
         if !is_fetching {
             self.try_fetch_newest();
         }
-        false
     }
 
     /// Asks one more replica that has the newest version for its value. Returns `false` if there is
@@ -292,7 +296,7 @@ impl QuorumRead {
     /// For example, A has replied with version 1 and B is slow, so a hedge asks C, which has
     /// version 2. Then B replies with version 1 too. A and B are a quorum that agrees, so the get
     /// can ignore C. That is safe, because the network could have lost C's reply.
-    pub fn fall_back(&mut self, write: &WritePlan, ballot: Version) -> bool {
+    pub fn try_fall_back(&mut self, write: &WritePlan, ballot: Version) -> bool {
         let Some((entry, sender)) = self.oldest.as_deref().or(self.best.as_ref()) else {
             return false;
         };
@@ -436,6 +440,11 @@ impl QuorumRead {
         replica.state = Failed(reason);
         replica.vote = NO_VOTE;
         self.recount();
+    }
+
+    /// Stops waiting for a reply from `node`, once the get has picked its winner.
+    pub fn give_up_on(&mut self, node: NodeId) {
+        self.progress.set_state(Idle, |replica| replica.node == node && replica.is_pending());
     }
 
     /// Treats `version` as deleted: the replicas that reported it now count as having no entry.

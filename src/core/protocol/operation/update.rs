@@ -96,7 +96,7 @@ pub struct Update {
     /// The shortest time that a prepare took to reach a majority.
     round_trip: Option<Duration>,
     progress: ProgressTracker,
-    /// The request of the current phase.
+    /// The latest prepare or accept; `None` before the first attempt.
     request: Option<Request>,
     /// A newer topology that a replica has sent, for the driver to adopt.
     replan: PendingReplan,
@@ -130,8 +130,6 @@ enum Phase {
     /// Collecting votes for the new entry.
     Accept {
         effect: Effect,
-        /// True once [`Step::Propose`] has shown the entry to the driver.
-        is_announced: bool,
     },
     /// The client has its answer. Replies may still arrive.
     Answered(Effect),
@@ -254,7 +252,7 @@ impl Update {
             Phase::Closed => return Step::Drained,
             Phase::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
             Phase::Answered(_) => return self.next_send(),
-            Phase::Accept { effect, .. } if verdict == VoteResult::Won => {
+            Phase::Accept { effect } if verdict == VoteResult::Won => {
                 return self.answer(effect.clone());
             }
             _ => {}
@@ -266,8 +264,8 @@ impl Update {
             return Step::Replan(topology);
         }
 
-        // If the votes have decided the current phase, move on to the next one.
         match (&self.phase, verdict) {
+            (Phase::NeedsBallot, _) => Step::NewBallot { above: self.highest_seen },
             (Phase::Prepare { newest, floor }, VoteResult::Won) => {
                 // An entry at or below another replica's floor is stale: the key was deleted, and
                 // that replica has purged the tombstone.
@@ -279,7 +277,7 @@ impl Update {
                     self.phase = Phase::Closed;
                     return Step::Answer(Outcome::Contended { may_have_written: true });
                 };
-                self.start_accept(entry, effect);
+                self.start_accept(entry, effect)
             }
             (Phase::Prepare { .. } | Phase::Accept { .. }, VoteResult::Lost) => {
                 // A higher ballot helps only if a majority remains after the permanent failures.
@@ -287,27 +285,10 @@ impl Update {
                     return self.give_up();
                 }
                 self.back_off();
+                self.poll()
             }
-            _ => {}
-        }
-
-        self.poll_phase()
-    }
-
-    /// Returns the step that the current phase needs from the driver.
-    fn poll_phase(&mut self) -> Step<'_> {
-        match &mut self.phase {
-            Phase::NeedsBallot => Step::NewBallot { above: self.highest_seen },
-            Phase::BackingOff if self.gives_way => self.give_up(),
-            // The driver learns the entry before any replica does.
-            Phase::Accept { is_announced, .. } if !*is_announced => {
-                *is_announced = true;
-                let Some(Request::Put { entry, .. }) = &self.request else {
-                    unreachable!("an accept is a put")
-                };
-                Step::Propose(entry.clone())
-            }
-            Phase::Prepare { .. } | Phase::Accept { .. } => self.next_send(),
+            (Phase::Prepare { .. } | Phase::Accept { .. }, _) => self.next_send(),
+            (Phase::BackingOff, _) if self.gives_way => self.give_up(),
             _ => Step::Wait,
         }
     }
@@ -319,8 +300,9 @@ impl Update {
         Step::Answer(Outcome::Stored { version: self.ballot, acks, newer: None })
     }
 
-    /// Ends a prepare that has reached a majority, and schedules `entry` for the replicas.
-    fn start_accept(&mut self, entry: Entry, effect: Effect) {
+    /// Ends a prepare that has reached a majority, and schedules `entry` for the replicas. The
+    /// returned step shows the entry to the driver before any replica gets it.
+    fn start_accept(&mut self, entry: Entry, effect: Effect) -> Step<'static> {
         let took = self.now.since(self.prepared_at);
         self.round_trip = match self.round_trip {
             Some(shortest) => Some(shortest.min(took)),
@@ -330,9 +312,11 @@ impl Update {
         let plan = self.progress.plan;
         let key = self.key.clone();
         self.allow_time_for(&entry);
+        let proposal = Step::Propose(entry.clone());
         let request = Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept };
         self.ask_replicas(plan, request);
-        self.phase = Phase::Accept { effect, is_announced: false };
+        self.phase = Phase::Accept { effect };
+        proposal
     }
 
     fn next_send(&mut self) -> Step<'_> {
@@ -467,15 +451,13 @@ impl Update {
     /// Answers the client without a majority, and says why there was none.
     fn give_up(&mut self) -> Step<'static> {
         let may_have_written = !self.sent_writes.is_empty();
-        let is_collecting_votes = self.is_collecting_votes();
         let lacks_replicas = self.lacks_replicas();
         let is_contended =
             matches!(self.phase, Phase::Queued | Phase::BackingOff) || self.is_outvoted();
         self.phase = Phase::Closed;
 
         // Blame contention if other updates were in the way, or if no request was ever sent.
-        let has_never_asked = !is_collecting_votes && self.request.is_none();
-        if (is_contended && !lacks_replicas) || has_never_asked {
+        if (is_contended && !lacks_replicas) || self.request.is_none() {
             return Step::Answer(Outcome::Contended { may_have_written });
         }
 

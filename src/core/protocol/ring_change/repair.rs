@@ -70,11 +70,21 @@ pub struct Repair {
     may_raise_floors: bool,
     /// True if an owner has reported tombstones or expired values.
     has_dead_entries: bool,
-    /// True once the first digests are complete, and the groups that get a floor, if any, are
-    /// chosen.
-    has_chosen_floors: bool,
+    comparison: Comparison,
     /// True if the caller knows that a comparison would find no difference.
     owners_are_equal: bool,
+}
+
+/// The progress of the comparison. It tells the rounds of [`ChangePhase::Digest`] apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Comparison {
+    /// The first digests decide the floor, and the groups that get it.
+    #[default]
+    FirstRound,
+    /// The floors are chosen. Further digests only find the parts that differ.
+    Narrowing,
+    /// The owners are known to be equal, so they send no digests and make no promises.
+    Skipped,
 }
 
 /// All ranges that have the same owners.
@@ -116,12 +126,14 @@ impl Repair {
         RingChange { run, machine: ChangeMachine::Repair(self) }
     }
 
-    /// Starts the next phase once the current one is complete. Always returns true, for "has
-    /// advanced", because a repair never waits for a silent node.
-    pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
+    /// Starts the next phase once the current one is complete. A repair never waits for a silent
+    /// node.
+    pub fn advance(&mut self, run: &mut ChangeRun) {
         match run.phase {
             ChangePhase::Fence => self.start_comparing(run),
-            ChangePhase::Digest if !self.has_chosen_floors => self.request_promises(run),
+            ChangePhase::Digest if self.comparison == Comparison::FirstRound => {
+                self.request_promises(run);
+            }
             // Compare again, because an old write may have arrived between the first digests and
             // the promise.
             ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
@@ -134,7 +146,6 @@ impl Repair {
             }
             _ => run.complete(),
         }
-        true
     }
 
     /// Continues without `node`, and without raising floors.
@@ -163,7 +174,7 @@ impl Repair {
         let Request::Digest { groups: requested_parts, .. } = request else { return };
         // The first digests set the floor. The slowest clock decides, so that no owner sees a floor
         // in its future.
-        if !self.has_chosen_floors {
+        if self.comparison == Comparison::FirstRound {
             self.floor = self.floor.min(now);
             self.has_dead_entries |= digests.iter().any(|digest| digest.tombstones > 0);
         }
@@ -220,6 +231,7 @@ impl Repair {
 
         // Equal owners need neither digests nor streams, so the empty plan leads on to the sync.
         if skips_comparison {
+            self.comparison = Comparison::Skipped;
             run.stream(StreamPlan::default())
         } else {
             self.compare_groups(run, |_| true)
@@ -272,7 +284,7 @@ impl Repair {
     /// Asks the owners of the groups that get a floor to refuse older writes. If there are no such
     /// groups, continues the comparison.
     fn request_promises(&mut self, run: &mut ChangeRun) {
-        self.has_chosen_floors = true;
+        self.comparison = Comparison::Narrowing;
         self.choose_floors();
 
         let promises = self.promise_requests(run.topology.epoch());
@@ -380,13 +392,12 @@ impl Repair {
     /// of them.
     fn sync_owners(&self, run: &mut ChangeRun) {
         let epoch = run.topology.epoch();
-        let requests = if self.has_chosen_floors {
+        let requests = if self.comparison == Comparison::Skipped {
+            self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })
+        } else {
             // Repeating the promise forces an fsync. It also reveals an owner that has lost data
             // since its first promise: that owner refuses, and so no floor is raised.
             self.promise_requests(epoch)
-        } else {
-            // The pass has skipped the comparison, and with it the promises.
-            self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })
         };
         run.sync(requests);
     }

@@ -80,8 +80,7 @@ impl StreamPlan {
                 kind,
                 epoch,
                 ranges: ranges.into(),
-                cursor: None,
-                has_more_pages: true,
+                cursor: Cursor::Start,
                 missing: Vec::new(),
             }
         })
@@ -98,18 +97,25 @@ pub struct Stream {
     kind: StreamKind,
     epoch: Epoch,
     ranges: Arc<[TokenRange]>,
-    /// The last key of the current page. The next page begins after it.
-    cursor: Option<Key>,
-    /// True until the last page has been read, or the stream is cancelled.
-    has_more_pages: bool,
+    cursor: Cursor,
     /// The keys of the current page that the receiver lacks, and that have yet to be fetched.
     missing: Vec<Key>,
+}
+
+/// Where a stream's next page begins.
+#[derive(PartialEq, Eq, Debug)]
+enum Cursor {
+    Start,
+    /// After this key, the last of the current page.
+    After(Key),
+    /// The last page has been read, or the stream is cancelled.
+    End,
 }
 
 impl Stream {
     /// Returns the first request and the node to send it to, or `None` if the stream was cancelled.
     pub fn start(&self) -> Option<(NodeId, Request)> {
-        if self.kind == StreamKind::Salvage && self.has_more_pages {
+        if self.kind == StreamKind::Salvage && self.cursor != Cursor::End {
             return Some((
                 self.donor,
                 Request::Floors { epoch: self.epoch, ranges: Arc::clone(&self.ranges) },
@@ -120,13 +126,14 @@ impl Stream {
 
     /// Returns the request for the next page, or `None` after the last.
     fn next_page(&self) -> Option<(NodeId, Request)> {
-        if !self.has_more_pages {
-            return None;
-        }
+        let after = match &self.cursor {
+            Cursor::Start => None,
+            Cursor::After(key) => Some(key.clone()),
+            Cursor::End => return None,
+        };
 
         let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
         let ranges = Arc::clone(&self.ranges);
-        let after = self.cursor.clone();
         Some((self.page_source(), Request::Page { epoch: self.epoch, ranges, after, values }))
     }
 
@@ -241,7 +248,7 @@ impl Stream {
 
     /// Ends the stream before all its pages are sent.
     pub fn cancel(&mut self) {
-        self.has_more_pages = false;
+        self.cursor = Cursor::End;
     }
 
     /// Returns true if `node` is the donor or the receiver.
@@ -251,9 +258,12 @@ impl Stream {
 
     /// Moves past a page whose final key is `last`.
     fn advance_cursor(&mut self, last: Option<&Key>, more: bool) {
-        // An empty page that announces more would be requested forever.
-        self.has_more_pages = more && last.is_some();
-        self.cursor = last.cloned();
+        self.cursor = match last {
+            Some(key) if more => Cursor::After(key.clone()),
+            // An empty page ends the stream even if it announces more, or it would be requested
+            // forever.
+            _ => Cursor::End,
+        };
     }
 
     /// Returns the request that asks which of `versions` the target lacks, unless it is empty.

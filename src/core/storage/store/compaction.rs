@@ -203,7 +203,7 @@ impl Store {
         // If the first search closes the open segment, a second one follows at once, because an
         // idle store may get no further call.
         for _ in 0..2 {
-            let Some(segments) = self.usage_if_changed(compacting) else { break };
+            let Some(segments) = self.try_start_search(compacting) else { break };
             let is_cluttered = self.is_cluttered(compacting.capacity);
             match choose(&segments, compacting.capacity, is_cluttered) {
                 CompactionChoice::Compaction { run, is_clean_before } => {
@@ -239,9 +239,9 @@ impl Store {
         droppable > needed / CLUTTER_PARTS + allowance
     }
 
-    /// Returns the usage of each segment, oldest first, or `None` if little has changed since the
-    /// last call.
-    fn usage_if_changed(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
+    /// Records the start of a search for a run, and returns the usage of each segment, oldest
+    /// first. Returns `None` if little has changed since the last search.
+    fn try_start_search(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
         let segments = self.wal.segments();
         let range_changes = self.control().changes;
         let shape = WalShape::new(&segments, range_changes, compacting.capacity);

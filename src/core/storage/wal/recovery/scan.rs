@@ -30,7 +30,7 @@ pub struct WalScan {
     /// The offsets of the last valid segment's records that may not be fsynced, because no `synced`
     /// field covers them.
     pub unproven: VecDeque<u32>,
-    /// The epoch of the last record.
+    /// The epoch of the last record, or of a later segment's header if that is higher.
     pub epoch: Epoch,
     pub report: WalRecovery,
     pub damage: Option<WalDamage>,
@@ -56,8 +56,9 @@ impl WalScan {
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<WalScan, StorageError> {
         // Load all headers first, so that a foreign file or a newer format is rejected before any
-        // record is replayed.
-        let mut segments = Vec::new();
+        // record is replayed. A corrupt header is not fatal: it stays in the list as an `Err`, and
+        // becomes the scan's `damage` once the segments before it have been replayed.
+        let mut segments: Vec<Result<Segment, StorageError>> = Vec::new();
         for (index, first) in first_sequences.iter().enumerate() {
             segments.push(Segment::load(disk, identity, wal::ordinal(index), *first)?);
         }
@@ -110,8 +111,12 @@ impl WalScan {
         }
     }
 
-    /// Replays the valid prefix of a segment and adds it to `segments`. Returns `Ok(Some(_))` if
-    /// corruption follows that prefix, and `Err` if the file cannot be read or the user interrupts.
+    /// Replays the valid prefix of a segment and adds it to `segments`. Returns the corruption that
+    /// follows that prefix, if any.
+    ///
+    /// # Errors
+    /// The file cannot be read, or the user interrupts. Corruption is a finding and not an `Err`,
+    /// because recovery may still use the prefix.
     fn scan_segment(
         &mut self,
         mut reader: SegmentReader,
@@ -122,10 +127,10 @@ impl WalScan {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
         self.unproven.clear();
-        let (valid_bytes, error) = self.replay_records(&mut reader, interrupt, replay)?;
+        let (valid_bytes, invalid) = self.replay_records(&mut reader, interrupt, replay)?;
 
         // Decide whether the segment ends in corruption, and why.
-        let why = match error {
+        let corruption = match invalid {
             None if reader.segment.lacks_trailer => Some("the file is truncated".to_owned()),
             None => None,
             // A crash cannot produce a record that passes its checksum but is malformed or out of
@@ -135,7 +140,15 @@ impl WalScan {
             }
             // A closed or compacted segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.compacted_upto.is_some() => Some(error.to_string()),
-            Some(error) => self.classify_hole(&reader.rest()?, reader.segment.seed, error),
+            Some(error) => match self.classify_hole(&reader.rest()?, reader.segment.seed) {
+                Hole::Synced { distance } => Some(format!(
+                    "{error}; a record {distance} bytes later shows that it was synced"
+                )),
+                Hole::Torn(tail) => {
+                    self.report.torn = Some(tail);
+                    None
+                }
+            },
         };
 
         let file = reader.segment.name.to_string();
@@ -143,10 +156,10 @@ impl WalScan {
         // The next segment starts after the compacted range, even if compaction dropped the last
         // records in it.
         self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
-        let lacks_trailer = header.has_trailer() && why.is_some();
+        let lacks_trailer = header.has_trailer() && corruption.is_some();
         self.segments.push(Segment { bytes: valid_bytes, lacks_trailer, ..reader.segment });
 
-        let Some(why) = why else { return Ok(None) };
+        let Some(why) = corruption else { return Ok(None) };
         match header.compacted_upto {
             Some(_) => Ok(Some(StorageError::BadCompaction { file, offset, why })),
             None => Ok(Some(StorageError::Damaged { file, offset, why })),
@@ -196,14 +209,11 @@ impl WalScan {
     }
 
     /// Classifies a hole. `rest` has the bytes from the hole to the end of the segment, and `seed`
-    /// is the segment's checksum seed. Returns the reason if the hole is corruption; otherwise adds
-    /// a torn write to the report.
-    fn classify_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
+    /// is the segment's checksum seed.
+    fn classify_hole(&self, rest: &[u8], seed: u64) -> Hole {
         let after = self.report.last_sequence;
         if let Some(distance) = find_sync_proof(rest, seed, after + 1) {
-            return Some(format!(
-                "{error}; a record {distance} bytes later shows that it was synced"
-            ));
+            return Hole::Synced { distance };
         }
 
         // A tail shorter than a header counts as one partial record.
@@ -212,9 +222,16 @@ impl WalScan {
             Err(_) => Ok(FRAME_BYTES),
         };
         let is_one_record = length.is_ok_and(|length| rest.len() <= length);
-        self.report.torn = Some(TornTail { bytes: rest.len() as u64, after, is_one_record });
-        None
+        Hole::Torn(TornTail { bytes: rest.len() as u64, after, is_one_record })
     }
+}
+
+/// The explanation of a hole.
+enum Hole {
+    /// Corruption: a record `distance` bytes later proves that the hole was fsynced.
+    Synced { distance: usize },
+    /// Nothing proves an fsync, so the hole counts as a torn write.
+    Torn(TornTail),
 }
 
 /// Returns the offset in `rest` of a valid record whose `synced` field covers the sequence number
