@@ -133,7 +133,7 @@ pub struct RequestOptions {
 }
 
 /// The result of an [`AdminCommand`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum AdminResult {
     /// A node has joined.
     Added(RingChangeReport),

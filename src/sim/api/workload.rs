@@ -280,7 +280,7 @@ impl Workload {
         let status = request.status_after(answer);
         request.is_indeterminate = status == OpStatus::Indeterminate;
         request.was_unanswered |= error.is_unanswered();
-        if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
+        if request.retries < self.options.retries && !self.is_stopped && self.try_pay_for_retry() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
             let doublings = request.retries.min(u32::BITS as usize);
             let limit = (self.options.backoff * (1 << doublings)).min(MAX_BACKOFF);
@@ -313,7 +313,8 @@ impl Workload {
         self.end(request, OpStatus::Failed, now);
     }
 
-    fn take_retry_token(&mut self) -> bool {
+    /// Pays for a retry. Returns false if the retry budget is spent.
+    fn try_pay_for_retry(&mut self) -> bool {
         if self.options.retry_budget.is_none() {
             return true;
         }

@@ -163,6 +163,7 @@ impl Clients<'_> {
     }
 
     /// Ends an operation whose coordinator has not replied by the deadline. Its effect is unknown.
+    /// Returns false if it has ended already, or if the coordinator has resumed and will answer.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) -> bool {
         let Some(error) = timeout_error(self.world, id) else { return false };
         self.finish(id, Err(error))

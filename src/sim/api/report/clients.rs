@@ -27,8 +27,8 @@ pub struct ClientsOptions {
     /// True if the user has set `keys`. Otherwise simulated clients read all keys that exist,
     /// unless they run a YCSB workload.
     pub limits_keys: bool,
-    /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally
-    /// popular.
+    /// A key's share of the requests is proportional to 1/rank^`zipf`, where the most popular key
+    /// has rank 1. With 0, all keys are equally popular.
     pub zipf: f64,
     /// The value size in bytes. Values are longer if needed to stay unique.
     pub value_size: usize,

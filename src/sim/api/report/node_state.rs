@@ -61,7 +61,7 @@ impl NodeState {
         matches!(self, NodeState::ReadOnly | NodeState::Stopped)
     }
 
-    /// Returns true if the node is up according to gossip, but refuses requests.
+    /// Returns true if the node is up according to gossip, but refuses reads or writes.
     pub fn is_outage(self) -> bool {
         self == NodeState::Recovering || self.has_failed_log()
     }

@@ -2,12 +2,12 @@
 //! waits for the resulting ring change to end.
 //!
 //! ```text
-//! Stuck --dead nodes are given up--> Queued --sent to an idle leader--> Running --> result
+//! Stuck --dead nodes are given up--> Queued --sent to an idle leader--> Running --> Ended
 //! ```
 //!
 //! Most jobs begin as `Queued`. Only a forced removal can be `Stuck`: the cluster must first
-//! [give up](super::voters) the dead nodes, which may then never start again. A restart, or a
-//! command that is done at once, begins as `Running` and sends nothing to the leader.
+//! [give up](super::voters) the dead nodes, which may then never start again. A command that is
+//! done at once begins as `Ended`. A restart sends nothing to the leader, and stays `Restarted`.
 //!
 //! [`AdminJob::start`] creates a job. The caller then alternates between [`AdminJob::poll`] and
 //! running an event, until the job is ready. Each `poll_` function likewise returns `Pending`
@@ -44,29 +44,29 @@ use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
 pub struct AdminJob {
     command: AdminCommand,
     state: AdminState,
-    /// The timeouts of the current state.
+    /// The timeouts of the current wait.
     timer: WaitTimer,
     started: Time,
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
-    /// The node that a `Restart` has started, and the report so far.
-    restarted: Option<(NodeId, RestartReport)>,
-    /// Receives the result of the change that the job has submitted.
-    result_receiver: Option<Receiver<Result<AdminResult, Error>>>,
-    /// The result, once it was received or set by `finish_early`.
-    result: Option<Result<AdminResult, Error>>,
 }
 
-/// The states of a job, in order. A job may skip the first ones.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// What a job waits for.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "there is only one for each admin command")]
 enum AdminState {
     /// The removal of these dead nodes cannot begin. The survivors must first appoint new voters,
     /// or finish the running change without these nodes.
     Stuck(BTreeSet<NodeId>),
     /// Waiting for an idle leader.
     Queued,
-    /// Waiting for the cluster to finish the work.
-    Running,
+    /// The leader has the command. The result of its change arrives on this channel.
+    Running(Receiver<Result<AdminResult, Error>>),
+    /// The job has its result, and waits for the tasks that the leader starts on its own, such as
+    /// replacing a voter. It does not wait for the change of the next job.
+    Ended(Result<AdminResult, Error>),
+    /// This node has been started again. Waiting until the leader has done what it can for it.
+    Restarted(NodeId, RestartReport),
 }
 
 impl AdminJob {
@@ -80,71 +80,62 @@ impl AdminJob {
         }
 
         let started = cluster.world.now;
-        let mut job = AdminJob {
-            command: command.clone(),
-            state: AdminState::Queued,
-            timer: WaitTimer::new(started),
-            started,
-            contact: None,
-            restarted: None,
-            result_receiver: None,
-            result: None,
-        };
+        let mut contact = None;
 
         // `joiner` and `removal` reject an invalid command now. `submit` calls them again later.
-        match command {
+        let state = match &command {
             AdminCommand::AddNode { name, weight, zone, via } => {
                 if let Some(via) = via {
-                    job.contact = Some(cluster.world.hosts.find_coordinator(&via)?);
+                    contact = Some(cluster.world.hosts.find_coordinator(via)?);
                 }
                 let member =
-                    joiner(&cluster.world, &cluster.changes, &name, weight, zone.as_ref())?;
+                    joiner(&cluster.world, &cluster.changes, name, *weight, zone.as_ref())?;
                 if cluster.world.topology.nodes().is_empty() {
-                    job.finish_early(AdminResult::Added(add_first_node(cluster, member)?));
+                    let report = add_first_node(cluster, member)?;
+                    AdminState::Ended(Ok(AdminResult::Added(report)))
+                } else {
+                    AdminState::Queued
                 }
             }
             AdminCommand::RemoveNodes { names, force } => {
-                let nodes = nodes_named(&cluster.world, &names)?;
-                if force && is_stuck_without(cluster, &nodes)? {
-                    job.state = AdminState::Stuck(nodes);
+                let nodes = nodes_named(&cluster.world, names)?;
+                if *force && is_stuck_without(cluster, &nodes)? {
+                    AdminState::Stuck(nodes)
                 } else {
-                    removal(&cluster.world, &cluster.changes, &names, force)?;
+                    removal(&cluster.world, &cluster.changes, names, *force)?;
+                    AdminState::Queued
                 }
             }
             AdminCommand::Restart { name } => {
-                check_restart(&cluster.world, &name)?;
-                let (id, report) = cluster.restart_process(&name)?;
+                check_restart(&cluster.world, name)?;
+                let (id, report) = cluster.restart_process(name)?;
                 if cluster.world.hosts.len() == 1 {
                     follow_only_node(cluster, id)?;
                 }
-                job.restarted = Some((id, report));
-                // There is nothing to submit: if the node needs a restore or a hand-off, the leader
-                // starts that as a task of its own.
-                job.state = AdminState::Running;
                 // Discard the outcomes of earlier tasks, which are not about this restart.
                 cluster.changes.take_tasks();
+                // There is nothing to submit: if the node needs a restore or a hand-off, the leader
+                // starts that as a task of its own.
+                AdminState::Restarted(id, report)
             }
             AdminCommand::Repair => {
                 check_ready(&cluster.world, &cluster.changes)?;
                 if cluster.world.hosts.is_empty() {
                     return Err(Error::NoNodes);
                 }
+                AdminState::Queued
             }
             AdminCommand::ClearData => {
                 check_ready(&cluster.world, &cluster.changes)?;
                 if cluster.world.hosts.is_empty() {
                     // An empty cluster has no data to delete, and no leader to ask.
-                    job.finish_early(AdminResult::Cleared(0));
+                    AdminState::Ended(Ok(AdminResult::Cleared(0)))
+                } else {
+                    AdminState::Queued
                 }
             }
-        }
-        Ok(job)
-    }
-
-    /// Sets the result of a command that has no change to submit.
-    fn finish_early(&mut self, result: AdminResult) {
-        self.result = Some(Ok(result));
-        self.state = AdminState::Running;
+        };
+        Ok(AdminJob { command, state, timer: WaitTimer::new(started), started, contact })
     }
 
     /// Runs a command until the leader has begun its change, which continues in the background.
@@ -154,9 +145,8 @@ impl AdminJob {
 
         // The job is dropped here. If its change has ended already, the result is left for
         // `take_ring_change`.
-        if job.receive_result()
-            && let Some(result) = job.result
-        {
+        job.receive_result();
+        if let AdminState::Ended(result) = job.state {
             cluster.changes.keep_unclaimed(job.command, result);
         }
         Ok(())
@@ -173,69 +163,62 @@ impl AdminJob {
             return Poll::Ready(Err(error));
         }
 
-        // A restart waits until the leader has done what it can for the node.
-        if let Some((id, report)) = &mut self.restarted {
-            let notes = ready!(poll_settled(cluster, &[*id], &mut self.timer))?;
-            report.notes.extend(notes);
-            return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
-        }
-
-        // Any other job waits for its change, and then for the tasks that the leader starts on its
-        // own, such as replacing a voter. It does not wait for the change of the next job.
-        let is_over = self.receive_result()
-            && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
-        let wait_result = ready!(poll_change(cluster, &mut self.timer, is_over));
-
-        // If the job's own change has ended, its result counts, even if the wait for the tasks has
-        // failed.
-        let Some(mut result) = self.result.take() else {
-            let error = match wait_result {
-                Err(error) => error,
-                Ok(()) => cluster.changes.no_leader(&cluster.world),
-            };
-            return Poll::Ready(Err(error));
-        };
-        if let Ok(AdminResult::Repaired(report)) = &mut result {
-            // Each new leader restarts a repair, so only the job knows the total duration.
-            report.took = cluster.world.now.duration_since(self.started);
-        }
-        Poll::Ready(result)
-    }
-
-    /// Moves the job through `Stuck` and `Queued`. Ready once it is [running](AdminState::Running).
-    fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
-        if let AdminState::Stuck(dead_nodes) = &self.state {
-            ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
-            let names = cluster.world.hosts.names_of(dead_nodes);
-            self.state = AdminState::Queued;
-            self.timer = WaitTimer::new(cluster.world.now);
-
-            // The change that was stuck may have removed the nodes already.
-            if self.command.drop_removed(&cluster.world.topology) {
-                let note =
-                    format!("the change that was in progress has ended without {}", list(&names));
-                self.finish_early(AdminResult::Removed(RingChangeReport {
-                    nodes: names,
-                    epoch: cluster.world.topology.epoch(),
-                    notes: vec![note],
-                    took: cluster.world.now.duration_since(self.started),
-                    ..RingChangeReport::default()
-                }));
+        self.receive_result();
+        match &mut self.state {
+            AdminState::Stuck(_) | AdminState::Queued => unreachable!("`poll_running` is ready"),
+            AdminState::Running(_) => {
+                let is_over = false;
+                ready!(poll_change(cluster, &mut self.timer, is_over))?;
+                Poll::Pending
+            }
+            AdminState::Ended(result) => {
+                // The job's own result counts, even if this wait fails.
+                let is_over = !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
+                let _ = ready!(poll_change(cluster, &mut self.timer, is_over));
+                if let Ok(AdminResult::Repaired(report)) = result {
+                    // Each new leader restarts a repair, so only the job knows the total duration.
+                    report.took = cluster.world.now.duration_since(self.started);
+                }
+                Poll::Ready(result.clone())
+            }
+            AdminState::Restarted(id, report) => {
+                let notes = ready!(poll_settled(cluster, &[*id], &mut self.timer))?;
+                report.notes.extend(notes);
+                Poll::Ready(Ok(AdminResult::Restarted(report.clone())))
             }
         }
+    }
 
-        if self.state == AdminState::Queued {
-            let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
-            ready!(self.submit(cluster, leader))?;
-            self.state = AdminState::Running;
+    /// Moves the job through `Stuck` and `Queued`. Ready once it is past both.
+    fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
+        loop {
+            self.state = match &self.state {
+                AdminState::Stuck(dead_nodes) => {
+                    ready!(poll_unstuck(cluster, dead_nodes, &mut self.timer))?;
+                    // The change that was stuck may have removed the nodes already.
+                    let are_all_removed = self.command.drop_removed(&cluster.world.topology);
+                    if are_all_removed {
+                        let report = already_removed(&cluster.world, dead_nodes, self.started);
+                        AdminState::Ended(Ok(AdminResult::Removed(report)))
+                    } else {
+                        AdminState::Queued
+                    }
+                }
+                AdminState::Queued => {
+                    let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
+                    ready!(self.submit(cluster, leader))?
+                }
+                AdminState::Running(_) | AdminState::Ended(_) | AdminState::Restarted(..) => {
+                    return Poll::Ready(Ok(()));
+                }
+            };
             self.timer = WaitTimer::new(cluster.world.now);
         }
-        Poll::Ready(Ok(()))
     }
 
     /// Gives the command to an idle leader. Another job may have changed the ring meanwhile, so it
-    /// is validated again.
-    fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
+    /// is validated again. Returns the job's next state.
+    fn submit(&self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<AdminState, Error>> {
         let mut command = self.command.clone();
         match &mut command {
             AdminCommand::AddNode { name, weight, zone, .. } => {
@@ -255,25 +238,36 @@ impl AdminJob {
         }
 
         let (reply, result_receiver) = channel();
-        self.result_receiver = Some(result_receiver);
         // A clear reports how many keys it has deleted, so count them first.
         let cleared_keys =
             if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
         let waiter = ChangeWaiter { command, cleared_keys, reply };
         cluster.changes.begin(&mut cluster.world, &mut cluster.observers, leader, waiter);
         cluster.handle_outputs(leader);
-        Poll::Ready(Ok(()))
+        Poll::Ready(Ok(AdminState::Running(result_receiver)))
     }
 
-    /// Stores the result of the job's change, if it has arrived. Returns true if the job has a
-    /// result.
-    fn receive_result(&mut self) -> bool {
-        if let Some(result_receiver) = &self.result_receiver
+    /// Moves the job from `Running` to `Ended`, if the result of its change has arrived. The timer
+    /// is not reset: the change and the tasks after it share one timeout.
+    fn receive_result(&mut self) {
+        if let AdminState::Running(result_receiver) = &self.state
             && let Ok(result) = result_receiver.try_recv()
         {
-            self.result = Some(result);
+            self.state = AdminState::Ended(result);
         }
-        self.result.is_some()
+    }
+}
+
+/// Returns the report of a forced removal whose `nodes` have left with the change that was stuck.
+fn already_removed(world: &World, nodes: &BTreeSet<NodeId>, started: Time) -> RingChangeReport {
+    let names = world.hosts.names_of(nodes);
+    let note = format!("the change that was in progress has ended without {}", list(&names));
+    RingChangeReport {
+        nodes: names,
+        epoch: world.topology.epoch(),
+        notes: vec![note],
+        took: world.now.duration_since(started),
+        ..RingChangeReport::default()
     }
 }
 

@@ -108,7 +108,7 @@ fn poll_running_change(
     dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
 ) -> Poll<Result<(), Error>> {
-    let is_retry_due = timer.is_retry_due(cluster.world.now);
+    let is_retry_due = timer.try_begin_retry(cluster.world.now);
     if is_retry_due && dead_nodes.iter().all(|id| cluster.world.hosts.is_down(*id)) {
         ask_to_give_up(cluster, dead_nodes);
     }
@@ -128,7 +128,7 @@ fn poll_appointment(
     dead_nodes: &BTreeSet<NodeId>,
     timer: &mut WaitTimer,
 ) -> Poll<Result<(), Error>> {
-    if timer.is_retry_due(cluster.world.now) {
+    if timer.try_begin_retry(cluster.world.now) {
         // If the node to remove is up again, its removal is an ordinary one, which needs a leader.
         let force = true;
         if !matches!(removal_of(&cluster.world, dead_nodes, force)?, Change::ForceRemove(_)) {

@@ -42,8 +42,8 @@ impl WaitTimer {
         WaitTimer { since: now, last_led: now, leaderless_since: None, retry_at: now }
     }
 
-    /// Returns true if it is time to ask a node again.
-    pub(super) fn is_retry_due(&mut self, now: Time) -> bool {
+    /// Returns true if it is time to ask a node again, and then begins the next retry interval.
+    pub(super) fn try_begin_retry(&mut self, now: Time) -> bool {
         let is_due = now >= self.retry_at;
         if is_due {
             self.retry_at = now + RETRY_EVERY;

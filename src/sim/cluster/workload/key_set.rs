@@ -45,7 +45,8 @@ impl KeySet {
 
         let own_count = if reads_others && !has_all_own() {
             // Scale the own keys by the share of writes. Otherwise a run that mostly reads would
-            // preload many new keys, which would crowd the user's keys out of the caches.
+            // preload many new keys, which would crowd the user's keys out of the caches. If all
+            // own keys exist already, none would be new, so there is no need to scale.
             options.keys - (options.keys as f64 * options.reads) as u64
         } else {
             options.keys

@@ -37,12 +37,14 @@ use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 
 impl World {
-    /// Crashes a node that is up. Its files stay as they are, unless it has bit rot.
+    /// Crashes a node that is up. Its files stay as they are, unless it has bit rot. With
+    /// bit rot, observers see a [`Crash::Kill`] as a [`Crash::Rollback`].
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         match self.take_rot(id) {
             None => self.stop_abruptly(id, crash, sink),
             // So far only the node's reads have seen the flipped bit. It reaches the file now, so
-            // even a plain kill loses synced records.
+            // even a plain kill loses synced records. The checkers must not be told `Kill`, which
+            // promises that the files are unchanged.
             Some((file, offset, bit)) => {
                 self.begin_damage(id, sink);
                 let crash = if crash == Crash::Kill { Crash::Rollback } else { crash };

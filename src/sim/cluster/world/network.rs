@@ -64,7 +64,8 @@ impl RandomFault {
         self.probability = percent / 100.0;
     }
 
-    fn strikes(&mut self) -> bool {
+    /// Draws whether the fault strikes a message, and counts the hit if so.
+    fn try_strike(&mut self) -> bool {
         let strikes = self.probability > 0.0 && self.rng.unit() < self.probability;
         if strikes {
             self.hits += 1;
@@ -130,7 +131,7 @@ impl Network {
             self.counts.dropped += 1;
             return MessageFate::Cut;
         }
-        if traffic != Traffic::Preload && self.drop.strikes() {
+        if traffic != Traffic::Preload && self.drop.try_strike() {
             self.counts.dropped += 1;
             return MessageFate::Dropped;
         }
@@ -143,7 +144,7 @@ impl Network {
         };
         let delay = scale(self.latency.sample(rng), factor);
 
-        let duplicate_delay = if self.duplicate.strikes() {
+        let duplicate_delay = if self.duplicate.try_strike() {
             self.count_duplicate();
             // The fault's own stream gives this delay, so the delays of later messages stay the
             // same.
@@ -182,7 +183,7 @@ impl Network {
 
     /// Returns `bytes` with one bit flipped, if the fault `corrupt` hits this message.
     pub fn damage(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        if bytes.is_empty() || !self.corrupt.strikes() {
+        if bytes.is_empty() || !self.corrupt.try_strike() {
             return None;
         }
         let bit = self.corrupt.rng.below(bytes.len() as u64 * 8);

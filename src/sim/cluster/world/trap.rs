@@ -6,12 +6,12 @@ use kvsim_core::types::Duration;
 
 use crate::api::MessageKind;
 
-/// A fault that strikes once, at a chosen message: "kill node2 at its second `vote`".
+/// A fault that strikes once, at a chosen message or fsync: "kill node2 at its second `vote`".
 ///
 /// Random faults hardly ever hit the few microseconds between two control messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Trap {
-    /// The node that sends or receives the message.
+    /// The node that sends or receives the message, or that runs the fsync.
     pub node: String,
     /// The event that the trap waits for.
     pub event: TrapEvent,
@@ -30,7 +30,7 @@ pub enum TrapEvent {
     DiskSync,
 }
 
-/// The effect of a [`Trap`].
+/// The effect of a [`Trap`]. At an fsync, only `Kill` does anything.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TrapEffect {
     /// The message is lost.
@@ -42,7 +42,7 @@ pub enum TrapEffect {
     Hold(Duration),
     /// The message arrives a second time, this much later.
     Repeat(Duration),
-    /// The node dies right after it has sent or received the message.
+    /// The node dies right after it has sent or received the message, or as the fsync ends.
     Kill {
         /// True if the node also loses power.
         power_loss: bool,
