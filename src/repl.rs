@@ -142,7 +142,7 @@ impl Repl {
     /// returned.
     fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
         if let Some(lesson) = &mut self.lesson
-            && lesson.on_word(&input.typed.text, &mut self.console)?
+            && lesson.try_word(&input.typed.text, &mut self.console)?
         {
             return Ok(Flow::Continue);
         }

@@ -787,8 +787,8 @@ impl EngineCluster {
         Ok(keys.len() as u64)
     }
 
-    /// Returns true if the cluster is local, no node is down, and no fault other than latency is
-    /// active.
+    /// Returns true if the cluster is local, no node is down, no fault other than latency is
+    /// active, and some node responds.
     pub(crate) fn is_healed(&mut self) -> bool {
         let Some(local) = &self.local else { return false };
         let sites = local.sites();

@@ -124,7 +124,7 @@ impl LocalCluster {
     /// Starts the process of a node that is down.
     pub fn restart(&mut self, name: &str) -> Result<(), Error> {
         let index = self.index(name)?;
-        if self.processes.is_running(name) {
+        if self.processes.poll_running(name) {
             return Err(Error::NodeUp { label: name.to_owned() });
         }
 
@@ -173,7 +173,7 @@ impl LocalCluster {
     /// Returns the names of the nodes whose process is not running.
     pub fn down_nodes(&mut self) -> Vec<String> {
         let mut names = self.names();
-        names.retain(|name| !self.processes.is_running(name));
+        names.retain(|name| !self.processes.poll_running(name));
         names
     }
 
@@ -191,7 +191,7 @@ impl LocalCluster {
                 && !self.network.is_cut(&other.site.name, name)
         };
         let reaches_majority = self.nodes.iter().filter(has_link).count() > self.nodes.len() / 2;
-        if !self.processes.is_running(name) {
+        if !self.processes.poll_running(name) {
             NodeState::Down
         } else if self.is_paused(name) {
             NodeState::Paused
@@ -204,7 +204,7 @@ impl LocalCluster {
 
     /// Returns E149, with the tail of the node's output, if the node exited unexpectedly.
     pub fn check_running(&mut self, site: &Site) -> Result<(), Error> {
-        if self.processes.is_running(&site.name) {
+        if self.processes.poll_running(&site.name) {
             return Ok(());
         }
         let message = format!("{} has exited: {}", site.name, exit_reason(&site.directory));
@@ -222,7 +222,7 @@ impl LocalCluster {
 
     fn check_up(&mut self, name: &str) -> Result<(), Error> {
         self.index(name)?;
-        if self.processes.is_running(name) {
+        if self.processes.poll_running(name) {
             Ok(())
         } else {
             Err(Error::NodeDown { label: name.to_owned() })

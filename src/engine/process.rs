@@ -71,8 +71,8 @@ impl Processes {
         }
     }
 
-    /// Returns true if the node's process is alive.
-    pub fn is_running(&mut self, name: &str) -> bool {
+    /// Returns true if the node's process is alive. If it has exited, cleans up after it.
+    pub fn poll_running(&mut self, name: &str) -> bool {
         let is_running =
             self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
         if !is_running {
@@ -193,7 +193,7 @@ mod tests {
         let output = child.stdout.take().unwrap();
         processes.children.insert("node1".to_owned(), child);
 
-        while processes.is_running("node1") {
+        while processes.poll_running("node1") {
             std::thread::yield_now();
         }
 

@@ -79,7 +79,7 @@ impl Prompt {
             let stopwatch = MonotonicClock::start();
             match self.editor.read_command(&prompt(repl), repl.names()) {
                 Ok(line) => {
-                    if io::stdin().is_terminal() && self.paste.is_output(&line, stopwatch.elapsed())
+                    if io::stdin().is_terminal() && self.paste.try_skip(&line, stopwatch.elapsed())
                     {
                         continue;
                     }
@@ -134,7 +134,7 @@ struct Paste {
 impl Paste {
     /// Takes the next line, which arrived after a wait of `waited`. Returns true if the line is
     /// output in a transcript, and must not run.
-    fn is_output(&mut self, line: &str, waited: Duration) -> bool {
+    fn try_skip(&mut self, line: &str, waited: Duration) -> bool {
         // `typed_in` changes the line only to strip a prompt.
         let has_prompt = typed_in(line) != line;
         let is_command = has_prompt || line.starts_with("$ kvsim");

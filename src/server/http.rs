@@ -225,7 +225,7 @@ impl HttpServer {
 
             // The client limit is reached, but on a node this connection may be from a peer.
             let is_node = self.identity.is_some();
-            if is_node && reserve.make_room(self.limits.peer_connections).await {
+            if is_node && reserve.try_make_room(self.limits.peer_connections).await {
                 reserve.spawn(|is_peer| {
                     connection::serve(self.clone(), stream, Some(is_peer), is_stopping.clone())
                 });
@@ -264,7 +264,7 @@ struct PeerReserve {
 
 impl PeerReserve {
     /// Makes room for a connection. Returns false if known peers hold all `limit` connections.
-    async fn make_room(&mut self, limit: usize) -> bool {
+    async fn try_make_room(&mut self, limit: usize) -> bool {
         // Peers send immediately, so let new connections identify themselves before evicting one.
         tokio::task::yield_now().await;
         self.by_age.retain(|(task, _)| !task.is_finished());

@@ -42,18 +42,26 @@ pub struct LineReader {
 /// The unusual features that the file has shown so far. They affect parsing, hints and notes.
 #[derive(Default)]
 struct Quirks {
-    /// True if the first line has a byte order mark or ends in CRLF.
-    is_from_windows: bool,
-    /// True if the first line ends in CRLF, so that CRLF is stripped from every line.
-    uses_crlf: bool,
-    /// True if the file begins with [`EXACT`].
-    is_exact: bool,
+    dialect: Dialect,
     /// The number of plain lines whose value ends in a carriage return.
     kept_returns: u64,
     /// The number of plain lines with a cell in double quotes.
     quoted_cells: u64,
     /// True if the first line is the header of `dump --as tsv`.
     has_header: bool,
+}
+
+/// How the file is read, which its first line decides.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Dialect {
+    #[default]
+    Ordinary,
+    /// The first line is [`EXACT`].
+    Exact,
+    /// The first line ends in CRLF, which is then stripped from every line.
+    Crlf,
+    /// The first line begins with a byte order mark, and does not end in CRLF.
+    ByteOrderMark,
 }
 
 impl LineReader {
@@ -74,29 +82,32 @@ impl Records for LineReader {
         // The first line decides how the whole file is read.
         if number == 1 {
             if text == EXACT {
-                quirks.is_exact = true;
+                quirks.dialect = Dialect::Exact;
                 return self.next();
             }
+            if text.ends_with(b"\r\n") {
+                quirks.dialect = Dialect::Crlf;
+            } else if text.starts_with(BYTE_ORDER_MARK) {
+                quirks.dialect = Dialect::ByteOrderMark;
+            }
             quirks.has_header = text == b"key\tvalue\n";
-            quirks.uses_crlf = text.ends_with(b"\r\n");
-            quirks.is_from_windows = quirks.uses_crlf || text.starts_with(BYTE_ORDER_MARK);
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
 
         // Check the line end. Unless the file uses CRLF, a CR before the LF belongs to the value.
-        if !quirks.is_exact && has_lone_return(text) {
+        if quirks.dialect != Dialect::Exact && has_lone_return(text) {
             let problem =
                 format!("line {number} ends in a carriage return (CR) without a line feed");
             return Err(FileProblem { problem, remedy: LONE_RETURN_REMEDY });
         }
-        if quirks.uses_crlf {
+        if quirks.dialect == Dialect::Crlf {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
         }
 
         // A plain line is stored verbatim, even with a final CR or with quotes. Count such lines,
         // so that the report can warn about them.
         let is_plain = !text.starts_with(b"\t");
-        if is_plain && !quirks.is_exact {
+        if is_plain && quirks.dialect != Dialect::Exact {
             if text.ends_with(b"\r\n") || text.ends_with(b"\r") {
                 quirks.kept_returns += 1;
             }
@@ -122,7 +133,7 @@ impl Records for LineReader {
     }
 
     fn describe(&self, report: &mut LoadReport) {
-        report.is_cleaned = self.quirks.is_from_windows;
+        report.is_cleaned = matches!(self.quirks.dialect, Dialect::Crlf | Dialect::ByteOrderMark);
         report.kept_returns = self.quirks.kept_returns;
         if self.quirks.has_header {
             report

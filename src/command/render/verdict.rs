@@ -25,24 +25,17 @@ use crate::command::wrap::widest;
 
 /// Writes a verdict.
 pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
-    let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
+    let Verdict { done, failed, indeterminate, keys, violated, .. } = verdict;
     match verdict.is_linearizable() {
         Some(true) => out.lead("The history is linearizable."),
         Some(false) => {
-            out.error(&format!("The history is not linearizable{}.", which_keys(violated, *keys)))
+            out.error(&format!("The history is not linearizable{}.", which_keys(violated, *keys)));
+            // The search may have given up on other keys.
+            if !verdict.undecided.is_empty() {
+                undecided(out, verdict);
+            }
         }
-        None if undecided.is_empty() => {
-            out.lead(&format!("Undecided: {}.", why_undecided(verdict)))
-        }
-        None => {}
-    }
-    if !undecided.is_empty() {
-        let keys = which_keys(undecided, *keys);
-        out.lead(&format!("Undecided: the search for a valid order gave up{keys}."));
-        out.line(
-            "hint: record a history with fewer clients per key, or in which each write has its \
-             own value",
-        );
+        None => undecided(out, verdict),
     }
 
     let operations = counted(done + failed + indeterminate, "operation");
@@ -76,12 +69,22 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     }
 }
 
-/// Explains an undecided verdict when the search itself did not give up.
-fn why_undecided(verdict: &Verdict) -> String {
+/// Explains why the history, or a part of it, is undecided.
+fn undecided(out: &mut TextWriter, verdict: &Verdict) {
+    if !verdict.undecided.is_empty() {
+        let keys = which_keys(&verdict.undecided, verdict.keys);
+        out.lead(&format!("Undecided: the search for a valid order gave up{keys}."));
+        out.line(
+            "hint: record a history with fewer clients per key, or in which each write has its \
+             own value",
+        );
+        return;
+    }
+
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = (inexpressible_keys.len() + shared_keys.len()) as u64;
     let rest = if verdict.observations > 0 { ", and the rest is linearizable" } else { "" };
-    if *is_full {
+    let why = if *is_full {
         format!("the history is full, and lacks the last requests{rest}")
     } else if left_out > 0 {
         let total = counted(left_out + verdict.keys, "key");
@@ -92,7 +95,8 @@ fn why_undecided(verdict: &Verdict) -> String {
         "no operation succeeded".to_owned()
     } else {
         "no read succeeded, so nothing shows what the store has kept".to_owned()
-    }
+    };
+    out.lead(&format!("Undecided: {why}."));
 }
 
 /// Returns a phrase such as ` for 2 of 10 keys (a and b)`. A history of one key needs none.

@@ -22,11 +22,11 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
     // All requests have the same `via` node and level, and either all are writes or none is.
     let result = match client.prove_via(first) {
         Ok(()) if first.is_write() => write(client, requests, &mut leases),
-        Ok(()) => read(client, requests).map(Some),
+        Ok(()) => read(client, requests).map(Outcome::Answered),
         Err(error) => Err(error),
     };
     match result {
-        Ok(Some(answers)) => answers
+        Ok(Outcome::Answered(answers)) => answers
             .into_iter()
             .zip(requests)
             .map(|(answer, request)| Some(Ok(answer.into_report(request))))
@@ -37,7 +37,7 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
         }
         // Nothing was written: for example, a key that must be absent exists, or the transaction is
         // too large. So revoking the leases deletes no key.
-        Ok(None) | Err(_) => {
+        Ok(Outcome::KeyExists) | Err(_) => {
             for lease in leases.into_values() {
                 // Stop at a failure: each further attempt could time out, and leases expire anyway.
                 if client.send::<Ignored>(first, &Call::RevokeLease(lease)).is_err() {
@@ -49,8 +49,15 @@ pub(super) fn call(client: &mut EtcdClient, requests: &[Request]) -> BatchResult
     }
 }
 
-/// Writes all keys, or returns `None` if one that must be absent exists. Adds the leases that it
-/// has granted to `leases`, by their length in seconds.
+/// The outcome of a transaction that etcd has run.
+enum Outcome {
+    Answered(Vec<Answer>),
+    /// A key that must be absent exists, so nothing was written.
+    KeyExists,
+}
+
+/// Writes all keys or none. Adds the leases that it has granted to `leases`, by their length in
+/// seconds.
 ///
 /// One existing key fails the whole transaction. With a nested transaction per key it would fail
 /// only its own write, but etcd 3.4 skips the access checks of nested transactions.
@@ -58,7 +65,7 @@ fn write(
     client: &mut EtcdClient,
     requests: &[Request],
     leases: &mut BTreeMap<u64, Id>,
-) -> Result<Option<Vec<Answer>>, Error> {
+) -> Result<Outcome, Error> {
     // The shortest lease comes last, so that it does not expire while the others are granted.
     let lengths: BTreeSet<u64> = requests.iter().filter_map(lease_seconds).collect();
     for seconds in lengths.into_iter().rev() {
@@ -84,13 +91,13 @@ fn write(
 
     let (reply, base_answer) = send(client, requests, &Call::Transaction { compare, success })?;
     if !reply.succeeded {
-        return Ok(None);
+        return Ok(Outcome::KeyExists);
     }
     let answers = reply
         .responses
         .iter()
         .map(|step| Answer { existed: step.result().deleted > 0, ..base_answer.clone() });
-    Ok(Some(answers.collect()))
+    Ok(Outcome::Answered(answers.collect()))
 }
 
 /// Reads all keys, with their TTLs.

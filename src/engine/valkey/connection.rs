@@ -40,7 +40,7 @@ impl Connection {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
             // The error reply is not shown, because a server that lacks AUTH repeats its arguments,
             // including the password.
-            if let Reply::Error(_) = connection.send(&login, false)? {
+            if let Reply::Error(_) = connection.send(&login, NOT_A_WRITE)? {
                 return Err(if is_verified {
                     denied(node, "it does not accept the user or the password")
                 } else {
@@ -60,7 +60,7 @@ impl Connection {
 
     /// Switches to another database.
     fn select(&mut self, database: u32) -> Result<(), Error> {
-        match self.send(&["SELECT", &database.to_string()], false)? {
+        match self.send(&["SELECT", &database.to_string()], NOT_A_WRITE)? {
             Reply::Error(why) if why.starts_with("ERR") => {
                 let message = format!("{} has no database {database}: {why}", self.node.name);
                 let hint = "correct or omit the number at the end of the URL";
@@ -85,7 +85,7 @@ impl Connection {
     fn reported_id(&mut self) -> Result<Option<String>, Error> {
         // Cluster clients always have permission for CLUSTER NODES, but may lack it for CLUSTER
         // MYID.
-        if let Some(nodes) = into_text(self.send(&["CLUSTER", "NODES"], false)?) {
+        if let Some(nodes) = into_text(self.send(&["CLUSTER", "NODES"], NOT_A_WRITE)?) {
             for line in nodes.lines() {
                 let words: Vec<&str> = line.split(' ').collect();
                 if let [id, _address, flags, ..] = words[..]
@@ -98,7 +98,7 @@ impl Connection {
         }
 
         // Only a server outside a cluster is known by its replication id.
-        let Some(info) = into_text(self.send(&["INFO"], false)?) else { return Ok(None) };
+        let Some(info) = into_text(self.send(&["INFO"], NOT_A_WRITE)?) else { return Ok(None) };
         if field(&info, "cluster_enabled") == Some("1") {
             return Ok(None);
         }
@@ -137,7 +137,7 @@ impl Connection {
 
     /// Sends a command that writes no key. An error reply becomes an error.
     pub fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, Error> {
-        match self.send(words, false)? {
+        match self.send(words, NOT_A_WRITE)? {
             Reply::Error(why) => Err(self.refusal(&why)),
             reply => Ok(reply),
         }
@@ -152,7 +152,7 @@ impl Connection {
     /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the
     /// server lacks it.
     pub fn ask_if_allowed(&mut self, words: &[&str]) -> Result<Option<Reply>, Error> {
-        match self.send(words, false)? {
+        match self.send(words, NOT_A_WRITE)? {
             Reply::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => {
                 Ok(None)
             }
@@ -182,7 +182,8 @@ impl Connection {
             let hint = "the key holds a list, a hash or the like, so use the store's own client";
             Error::External(refused(&self.node, why).diagnostic().hint(hint))
         } else if why.starts_with("OOM") {
-            full(&self.node, why, false)
+            let is_indeterminate = false;
+            full(&self.node, why, is_indeterminate)
         } else {
             refused(&self.node, why)
         }
@@ -271,5 +272,7 @@ fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
 }
 
 pub const UNEXPECTED: &str = "not a valid Valkey or Redis response";
+/// The `is_write` argument for a command that writes no key.
+const NOT_A_WRITE: bool = false;
 /// The maximum reply size: enough for the largest value or a page of keys.
 const MAX_REPLY_BYTES: usize = 64 << 20;

@@ -7,7 +7,7 @@
 //!    end. It then sets a *checkpoint*, the state to which the user's commands can be undone.
 //! 2. The user's [`Driver`] reads input as usual, so a lesson works the same way at the prompt, in
 //!    a pipe and in the browser.
-//! 3. Each statement is first offered to [`Lesson::on_word`], which handles answers and words such
+//! 3. Each statement is first offered to [`Lesson::try_word`], which handles answers and words such
 //!    as `hint` and `next`. [`Lesson::run`] runs any other statement on the lesson's cluster.
 //! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue.
 //!
@@ -166,87 +166,62 @@ impl Lesson {
 
     /// Handles an answer to a question, or a lesson command such as `hint` or `next`. Returns false
     /// for other input.
-    pub fn on_word(&mut self, text: &str, console: &mut Console) -> Result<bool, CommandError> {
+    pub fn try_word(&mut self, text: &str, console: &mut Console) -> Result<bool, CommandError> {
         let Some(word) = self.parse_word(text) else { return Ok(false) };
-        match self.step().cloned() {
-            Some(Step::Question(question)) => self.on_question_word(word, &question, console)?,
-            Some(Step::Exercise(exercise)) => self.on_exercise_word(word, &exercise, console)?,
-            _ => self.on_other_word(word, console)?,
-        }
-        Ok(true)
-    }
-
-    fn on_question_word(
-        &mut self,
-        word: LessonWord,
-        question: &QuizQuestion,
-        console: &mut Console,
-    ) -> Result<(), CommandError> {
-        match word {
-            LessonWord::Choice(index) if index < question.choices.len() => {
-                self.reveal(question, Some(index), console)
+        let step = self.step().cloned();
+        match (&step, word) {
+            // At a question.
+            (Some(Step::Question(question)), LessonWord::Choice(index))
+                if index < question.choices.len() =>
+            {
+                self.reveal(question, Some(index), console)?;
             }
-            LessonWord::Next | LessonWord::Solution => self.reveal(question, None, console),
-            LessonWord::Hint => {
+            (Some(Step::Question(question)), LessonWord::Next | LessonWord::Solution) => {
+                self.reveal(question, None, console)?;
+            }
+            (Some(Step::Question(_)), LessonWord::Hint) => {
                 let text = "Questions have no hints. Type a letter, or `next` to see the answer.";
-                Ok(self.say(text, console)?)
+                self.say(text, console)?;
             }
-            _ => self.on_other_word(word, console),
-        }
-    }
 
-    fn on_exercise_word(
-        &mut self,
-        word: LessonWord,
-        exercise: &Exercise,
-        console: &mut Console,
-    ) -> Result<(), CommandError> {
-        match word {
-            LessonWord::Hint => {
+            // At an exercise.
+            (Some(Step::Exercise(exercise)), LessonWord::Hint) => {
                 let text = format!("{} Type `again` to start over.", exercise.hint);
                 self.say(text.trim_start(), console)?;
                 self.show_goals(console)?;
             }
-            LessonWord::Again => {
+            (Some(Step::Exercise(_)), LessonWord::Again) => {
                 self.simulation().return_to_checkpoint()?;
                 self.say("The cluster is back at the start of the exercise.", console)?;
                 self.show_goals(console)?;
             }
-            LessonWord::Solution if exercise.solution.is_empty() => {
+            (Some(Step::Exercise(exercise)), LessonWord::Solution)
+                if exercise.solution.is_empty() =>
+            {
                 self.say("This exercise comes without a solution.", console)?;
             }
-            LessonWord::Solution => {
+            (Some(Step::Exercise(exercise)), LessonWord::Solution) => {
                 // The solution was written for the cluster as it was when the exercise began.
                 self.simulation().return_to_checkpoint()?;
                 self.play_solution(&exercise.solution, console)?;
                 self.check_exercise(console)?;
             }
-            _ => self.on_other_word(word, console)?,
-        }
-        Ok(())
-    }
 
-    /// Handles a word that has no special meaning at the current step.
-    fn on_other_word(
-        &mut self,
-        word: LessonWord,
-        console: &mut Console,
-    ) -> Result<(), CommandError> {
-        match word {
-            LessonWord::Next if self.step().is_some() => self.play_from(self.step + 1, console)?,
-            LessonWord::Next if self.has_next_chapter() => {
+            // The word has no special meaning at this step. There is no step at a chapter's end.
+            (Some(_), LessonWord::Next) => self.play_from(self.step + 1, console)?,
+            (None, LessonWord::Next) if self.has_next_chapter() => {
                 self.go_to_chapter(self.chapter + 1, console)?;
             }
-            LessonWord::Next | LessonWord::Leave => {
+            (None, LessonWord::Next) | (_, LessonWord::Leave) => {
                 self.is_over = true;
                 print("You have left the lesson.", console)?;
             }
-            LessonWord::Again => self.go_to_chapter(self.chapter, console)?,
-            LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution => {
+            (_, LessonWord::Again) => self.go_to_chapter(self.chapter, console)?,
+            (_, LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution) => {
                 self.say(self.help(), console)?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the checklist of the current exercise, or an empty list if there is no exercise.

@@ -102,7 +102,7 @@ fn solve_chapter(lesson: &mut Lesson, console: &mut Console) -> Result<Vec<Strin
 /// Skips ahead to an exercise, across chapters if necessary. Returns false if no exercise is left.
 pub fn skip_to_exercise(lesson: &mut Lesson, console: &mut Console) -> Result<bool, CommandError> {
     while lesson.exercise().is_none() && (lesson.step().is_some() || lesson.has_next_chapter()) {
-        lesson.on_word("next", console)?;
+        lesson.try_word("next", console)?;
     }
     Ok(lesson.exercise().is_some())
 }

@@ -28,6 +28,6 @@ fn pause_ends_line_by_line_paste() {
         ("kvsim> get a\n1", at_once, false),
         ("keys", at_once, false),
     ] {
-        assert_eq!(paste.is_output(line, waited), is_output, "{line}");
+        assert_eq!(paste.try_skip(line, waited), is_output, "{line}");
     }
 }

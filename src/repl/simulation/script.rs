@@ -113,6 +113,9 @@ fn line(entry: &Entry) -> Option<String> {
         Action::Spoil(step) => {
             // This step failed, which spoils a transaction: it can no longer commit. In a script
             // the step might succeed, so write a line that always fails to the same effect.
+            // `word` is neither a command nor a valid transaction name, so each line is rejected.
+            // A rejected line spoils the current transaction. If there is none, its first word
+            // decides: `begin` opens a spoiled one, and `switch` spoils all that are open.
             let word = escape::quoted(format!("failed: {}", step.text()).as_bytes());
             Some(match entry.outcome.spoiled? {
                 Spoils::Current => word,

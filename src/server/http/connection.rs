@@ -172,7 +172,7 @@ impl Client<'_> {
             self.server.counters.count_response(None, error.status.as_u16(), error.kind);
             return Ok(closing(error.into_response(), version));
         }
-        if !self.admit(&request) {
+        if !self.try_admit(&request) {
             self.server.counters.lock().refused += 1;
             return Ok(closing(too_many_connections(&self.server.limits).into_response(), version));
         }
@@ -199,8 +199,8 @@ impl Client<'_> {
     }
 
     /// Returns false if the connection is reserved for other nodes, and the request is not from
-    /// one.
-    fn admit(&self, request: &Request<Incoming>) -> bool {
+    /// one. If it is from one, marks the connection as a peer's.
+    fn try_admit(&self, request: &Request<Incoming>) -> bool {
         let Some(is_peer) = &self.is_peer else { return true };
         let is_from_peer =
             request.method() == Method::POST && request.uri().path().starts_with("/peer/");

@@ -28,7 +28,7 @@ pub enum NodeError {
     NoIdentity { name: String, directory: String },
     /// `--recover` was given without a directory, and without a node that could restore this one.
     NothingToRecover { directory: String },
-    /// The directory belongs to an embedded store, or has foreign contents.
+    /// The directory holds two or more nodes.
     SeveralNodes { names: String, directory: String },
     /// `--join` names a node in a different cluster from the directory's.
     OtherCluster { address: String, directory: String },

@@ -191,7 +191,7 @@ impl NodeLoop {
             if self.announce_at <= now.monotonic {
                 self.announce(now.monotonic);
             }
-            if let Some(exit) = self.check_exit(now.monotonic) {
+            if let Some(exit) = self.poll_exit(now.monotonic) {
                 self.close()?;
                 return Ok(exit);
             }
@@ -206,8 +206,8 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the exit reason once the node is ready to exit.
-    fn check_exit(&mut self, now: Time) -> Option<NodeExit> {
+    /// Returns the exit reason once the node is ready to exit. A removed node first lingers.
+    fn poll_exit(&mut self, now: Time) -> Option<NodeExit> {
         let me = self.me();
         let agent = self.node.agent();
         let is_idle = self.node.operations().all(|operation| operation == OperationId::BACKGROUND);

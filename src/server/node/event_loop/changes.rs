@@ -163,16 +163,9 @@ impl NodeLoop {
             return rpc.fail(self.no_leader_error());
         }
 
-        // Pass the command to the node. Queue it if a later try may succeed.
         let result = self.node.administer(&now, &command);
         let has_unblocked =
             matches!(result, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
-        let is_too_early =
-            matches!(result, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
-        if may_wait && (has_unblocked || is_too_early) {
-            return self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
-        }
-
         match result.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let Change::Add(member) = &change
@@ -186,6 +179,11 @@ impl NodeLoop {
                     self.changes.last_join = Some((id, status));
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
+            }
+            // A later try may succeed. `started` also gives one of these rejections for a forced
+            // removal that has just unblocked the cluster.
+            Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => {
+                self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
             }
             Err(Rejection::NotLeader(leader)) => {
                 match leader.and_then(|leader| self.addresses.get(leader)) {
