@@ -81,12 +81,7 @@ pub struct Get {
     replan: PendingReplan,
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
-    /// The time of the next resend or hedge.
-    retry_at: Time,
-    /// How long the get waits for a replica before it hedges.
-    hedge_delay: Duration,
-    /// When the get first hedges, unless the read has ended by then.
-    hedge_at: Time,
+    retry: RetryTimer,
     /// When to retry the requests that the driver has [withheld](Operation::withhold).
     withheld_until: Time,
     deadline: Time,
@@ -158,9 +153,7 @@ impl Operation {
             ballot: Version::ZERO,
             replan: PendingReplan::default(),
             timed_out: false,
-            retry_at: now + WIDEN_AFTER,
-            hedge_delay: WIDEN_AFTER,
-            hedge_at: now + WIDEN_AFTER,
+            retry: RetryTimer::new(now, WIDEN_AFTER),
             withheld_until: Time::NEVER,
             deadline,
         })
@@ -491,16 +484,16 @@ impl Get {
 impl Get {
     pub(super) fn wake_at(&self) -> Time {
         if self.state == GetState::Open {
-            self.retry_at.min(self.withheld_until).min(self.deadline)
+            self.retry.due.min(self.withheld_until).min(self.deadline)
         } else {
             self.deadline
         }
     }
 
-    /// Fires the three timers: `deadline`, `withheld_until` and `retry_at`.
+    /// Fires the three timers: `deadline`, `withheld_until` and `retry`.
     pub(super) fn on_time(&mut self, now: Time) {
         self.timed_out |= now >= self.deadline;
-        if self.timed_out || now < self.retry_at.min(self.withheld_until) {
+        if self.timed_out || now < self.retry.due.min(self.withheld_until) {
             return;
         }
 
@@ -510,30 +503,53 @@ impl Get {
             Phase::Reading => self.read.progress.release(),
             Phase::WritingBack(write_back) => write_back.write.progress.release(),
         }
-        if now >= self.retry_at {
+        if now >= self.retry.due {
             self.retry(now);
         }
     }
 
-    /// Resends the read or the write-back, and sets the retry timer again. From `hedge_at` on, a
-    /// read also hedges.
+    /// Resends the requests of the present phase. A read also hedges, once its time has come.
     fn retry(&mut self, now: Time) {
         let mut has_hedged = false;
         match &mut self.phase {
+            // Background repairs are not resent.
             _ if self.state != GetState::Open => {}
-            Phase::Reading if now < self.hedge_at => self.read.progress.retry(),
+            Phase::Reading if now < self.retry.first_hedge => self.read.progress.retry(),
             Phase::Reading => has_hedged = self.read.widen(),
+            // A replica has a higher ballot, and the others have not formed a quorum in time.
             Phase::WritingBack(write_back) if write_back.write.is_outvoted() => {
                 self.state = GetState::Outvoted;
             }
             Phase::WritingBack(write_back) => write_back.write.retry(),
         }
+        self.retry.restart(now, has_hedged);
+    }
+}
 
-        // Replicas that were asked just now get as much time as the first ones.
-        let wait = if has_hedged { self.hedge_delay.min(RETRY_EVERY) } else { RETRY_EVERY };
-        self.retry_at = now + wait;
-        if now < self.hedge_at {
-            self.retry_at = self.retry_at.min(self.hedge_at);
+/// Says when a get resends its requests: every [`RETRY_EVERY`], and when it is time to hedge.
+#[derive(Debug)]
+struct RetryTimer {
+    due: Time,
+    /// How long the get waits for a replica before it asks another one.
+    hedge_delay: Duration,
+    /// Earlier retries only resend.
+    first_hedge: Time,
+}
+
+impl RetryTimer {
+    #[inline]
+    fn new(now: Time, hedge_delay: Duration) -> RetryTimer {
+        let first_hedge = now + hedge_delay;
+        RetryTimer { due: first_hedge.min(now + RETRY_EVERY), hedge_delay, first_hedge }
+    }
+
+    fn restart(&mut self, now: Time, has_hedged: bool) {
+        self.due = now + RETRY_EVERY;
+        if has_hedged {
+            // The replicas that were asked just now get as much time as the first ones.
+            self.due = self.due.min(now + self.hedge_delay);
+        } else if now < self.first_hedge {
+            self.due = self.due.min(self.first_hedge);
         }
     }
 }
@@ -542,10 +558,7 @@ impl Get {
 impl Operation {
     /// Sets the hedge delay of a get that starts `now`. `None` disables hedging.
     pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
-        let get = self.as_get();
-        get.hedge_delay = hedge.unwrap_or(Duration::MAX);
-        get.hedge_at = now + get.hedge_delay;
-        get.retry_at = get.hedge_at.min(now + RETRY_EVERY);
+        self.as_get().retry = RetryTimer::new(now, hedge.unwrap_or(Duration::MAX));
     }
 
     /// Returns `true` if a get is writing back, although a reply that it still expects may make
