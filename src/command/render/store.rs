@@ -166,6 +166,7 @@ fn change_fields(report: &ServerChangeReport) -> Vec<(&'static str, Value)> {
         "new_primaries",
     ];
     let mut fields = with_unknown(("node", name.clone().into()), &unknown);
+    // The names are those of the simulator's response, and so differ from the report's.
     fields.extend([
         ("moved_keys", report.changed.into()),
         ("minimum", report.minimum.into()),

@@ -186,7 +186,7 @@ const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
 const GROWTH_FACTOR: u64 = 2;
 /// On top of that, an early pass needs an eighth of all entries as garbage.
 const GARBAGE_DIVISOR: u64 = 8;
-/// Memory is returned once the purged entries exceed an eighth of the remaining ones.
+/// Memory is returned once the purged entries exceed about an eighth of the remaining ones.
 const TRIM_DIVISOR: u64 = 8;
 /// The pause after a pass as a multiple of its duration, so that scheduled passes take at most 5%
 /// of the time.

@@ -97,8 +97,7 @@ pub enum Admitted {
 }
 
 impl Admitted {
-    /// Returns the change, or why it has not started yet. For callers that will not repeat the
-    /// command.
+    /// Returns the change, or why it has not started yet.
     pub fn started(self) -> Result<(ChangeId, Change), Rejection> {
         match self {
             Admitted::Started(id, change) => Ok((id, change)),

@@ -62,7 +62,7 @@ pub enum StorageError {
     /// after a failed fsync the OS may have dropped the bytes, so a later success would prove
     /// nothing.
     FlushFailed { file: String, why: String },
-    /// The operating system denied access. Nothing was changed.
+    /// The operating system denied access. A write may have begun before that.
     Permission { path: String, why: String },
     /// A directory or file cannot be created, for a reason other than permission or space. Nothing
     /// was changed.

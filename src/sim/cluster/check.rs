@@ -13,8 +13,9 @@
 //! [`rules`] states the invariants independently of any cluster. [`truth`] says what the nodes must
 //! know by now, and [`disks`] what they would find after a power loss.
 //!
-//! Checking every message and event is too slow for the prompt. That is left to the watcher in
-//! `tests/campaign/watcher.rs`, an external [`Observer`](super::observers::Observer).
+//! Deeper checks of every message and event are too slow for the prompt. They are left to the
+//! watcher in `tests/campaign/watcher.rs`, an external
+//! [`Observer`](super::observers::Observer).
 
 pub mod ack_history;
 mod answers;

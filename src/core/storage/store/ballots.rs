@@ -72,8 +72,8 @@ impl Store {
     /// version. So a value written before the clear can have a version after it.
     ///
     /// # Errors
-    /// Any error stops the WAL, because the caller is partway through a topology change that only a
-    /// restart can undo.
+    /// A failed read or write stops the WAL, because the caller is partway through a topology
+    /// change that only a restart can undo.
     pub(crate) fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
         if !self.has_updates() {
             return Ok(());

@@ -231,7 +231,8 @@ impl World {
     }
 
     /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost
-    /// because the receiver is down or is already reading its disk for it.
+    /// because the receiver is down, has restarted since it sent the message to itself, or is
+    /// already reading its disk for it.
     pub(crate) fn deliver(
         &mut self,
         envelope: Box<Envelope>,
