@@ -118,7 +118,8 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, verb: &str) {
     let mut line =
         format!("{verb} {copied} of {copies} ({}).", share(report.copied, report.copies));
     // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
-    if report.minimum > 0 {
+    // Nor is there one if keys were lost, because the ideal assumes that they move too.
+    if report.minimum > 0 && report.lost.is_empty() {
         line += &format!(" The ideal is {}.", percent(report.ideal_share));
     }
     out.line(&line);

@@ -77,3 +77,13 @@ fn ideal_excludes_the_copies_that_are_dropped() {
 
     assert!(output.contains("The ideal is 16.7%."), "{output}");
 }
+
+#[test]
+fn removal_that_loses_keys_has_no_ideal() {
+    let kills = "kill node1; kill node2; kill node3";
+    let commands = format!("fill 1000; {kills}; removenode node1 node2 node3 --force");
+    let output = text(&run(&commands, &["--nodes", "5"]).stdout);
+
+    assert!(output.contains("was lost with"), "{output}");
+    assert!(!output.contains("The ideal"), "{output}");
+}
