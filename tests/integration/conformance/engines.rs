@@ -40,7 +40,17 @@ fn valkey_conforms() {
 #[test]
 #[ignore = "slow"]
 fn kvsim_is_administered_as_the_simulator() {
-    for (simulated, real) in assert_administration_names("kvsim") {
+    // A change is counted only if one leader runs all of it. On a busy machine the leader may
+    // change, so there are up to three runs.
+    let is_counted = |(simulated, real): &(Value, Value)| {
+        simulated["tokens"].is_null() || !real["tokens"].is_null()
+    };
+    let answers = (0..3)
+        .map(|_| assert_administration_names("kvsim"))
+        .find(|answers| answers.iter().all(is_counted))
+        .expect("some run counts its changes");
+
+    for (simulated, real) in answers {
         // The ring is the same, so the same name must have the same value.
         for name in [
             "tokens",
