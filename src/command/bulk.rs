@@ -15,7 +15,7 @@ use std::path::Path;
 
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{CacheMode, Duration, Level, Value};
-use kvsim_sim::api::summary::down_note;
+use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
     Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport,
 };
@@ -252,13 +252,18 @@ pub(super) fn dump(
     }
 
     // List the keys. The scan skips the nodes that are down.
-    let Scanned { found, skipped } = backend.scan()?;
+    let scanned = backend.scan()?;
+    let notes = scan_notes(&scanned);
+    let Scanned { found, skipped, is_rebalancing } = scanned;
+    if is_rebalancing {
+        let remedy = "try again when the cluster has finished rebalancing";
+        return Err(file_error("keys were moving between nodes", remedy));
+    }
     if has_unreadable_range(backend, &skipped, options) {
         let problem = format!("some keys have too few replicas without {}", list(&skipped));
         let remedy = unreadable_range_hint(backend, &skipped, options);
         return Err(file_error(&problem, remedy));
     }
-    let notes = skipped_note(&skipped);
 
     if is_stream {
         // Buffer the output, because a pipe reader could not detect a truncated dump.
@@ -349,8 +354,8 @@ fn write_lines(
 /// Reads every key as [`dump`] does, but writes no file. A replay of the session runs this in place
 /// of a `dump`.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
-    let Ok(Scanned { found, skipped }) = backend.scan() else { return };
-    if has_unreadable_range(backend, &skipped, options) {
+    let Ok(Scanned { found, skipped, is_rebalancing }) = backend.scan() else { return };
+    if is_rebalancing || has_unreadable_range(backend, &skipped, options) {
         return;
     }
     // Ignore errors, because the user has already seen the result of the `dump`.
@@ -434,13 +439,17 @@ fn unreadable_range_hint(
     }
 }
 
-/// Returns a note that keys held only by the `skipped` nodes are missing.
-pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
-    down_note(
-        skipped,
+/// Returns a note for each reason why a scan may have missed keys.
+pub(super) fn scan_notes<T>(scanned: &Scanned<T>) -> Vec<String> {
+    let mut notes = down_note(
+        &scanned.skipped,
         "keys that only it holds are missing",
         "keys that only they hold are missing",
-    )
+    );
+    if scanned.is_rebalancing {
+        notes.push(REBALANCING_NOTE.to_owned());
+    }
+    notes
 }
 
 /// Puts a single key, and waits for the reply.

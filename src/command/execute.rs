@@ -14,7 +14,7 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
     KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
-    RingReport, Scanned, Servers, Setting, SettingName, StoppedRequest,
+    RingReport, Servers, Setting, SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -241,12 +241,12 @@ fn access_in_bulk(
             bulk::dump(backend, &path, format, &options, progress)
         }
         BulkCommand::Keys => {
-            let Scanned { found, skipped } = backend.scan()?;
-            Ok(Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) })
+            let scanned = backend.scan()?;
+            Ok(Response::Keys { notes: bulk::scan_notes(&scanned), keys: scanned.found })
         }
         BulkCommand::Count => {
-            let Scanned { found, skipped } = backend.key_count()?;
-            Ok(Response::Count { keys: found, notes: bulk::skipped_note(&skipped) })
+            let scanned = backend.key_count()?;
+            Ok(Response::Count { notes: bulk::scan_notes(&scanned), keys: scanned.found })
         }
     }
 }

@@ -768,7 +768,8 @@ impl EngineCluster {
     /// Deletes the keys that begin with `prefix`, outside the history. Returns their number.
     fn delete_all(&mut self, prefix: &str) -> Result<u64, Error> {
         let level = self.engine.default_levels().write;
-        let keys = self.client.scan(prefix)?.found;
+        let scanned = self.client.scan(prefix)?;
+        let keys = scanned.found;
         for batch in keys.chunks(self.engine.max_batch()) {
             if self.retry.is_interrupted() {
                 return Err(error(
@@ -783,6 +784,14 @@ impl EngineCluster {
             for result in workload::call_batch(&mut *self.client, &deletes) {
                 result?;
             }
+        }
+
+        if scanned.is_rebalancing {
+            return Err(error(
+                ErrorCode::Unavailable,
+                "keys were moving between nodes, so some may be left",
+                "try again when the cluster has finished rebalancing",
+            ));
         }
         Ok(keys.len() as u64)
     }

@@ -361,7 +361,7 @@ impl Client for EtcdClient {
             match found[before..].last() {
                 // The next page starts at the smallest key after `last`.
                 Some(last) if page.more => from = [last, &[0][..]].concat(),
-                _ => return Ok(Scanned { found, skipped: Vec::new() }),
+                _ => return Ok(Scanned { found, skipped: Vec::new(), is_rebalancing: false }),
             }
         }
     }

@@ -34,7 +34,7 @@ impl LiveClient {
             }
         }
         let found = merged.visible();
-        Ok(Scanned { found, skipped: self.unlisted.clone() })
+        Ok(Scanned { found, skipped: self.unlisted.clone(), is_rebalancing: false })
     }
 }
 

@@ -226,12 +226,20 @@ impl Client for ValkeyClient {
         let pattern = format!("{prefix}*");
         // A scan may return a key twice.
         let mut found = BTreeSet::new();
+        let mut is_rebalancing = false;
+        let access = Arc::clone(&self.access);
         for shard in self.map()?.shards.clone() {
+            // A key that moves can be missed on both of its nodes. Only a primary itself knows
+            // that it is handing over a slot, so ask each one before and after its scan.
             self.with_connection(shard.primary(), |connection| {
-                scan_node(connection, &pattern, &mut found)
+                let before = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
+                scan_node(connection, &pattern, &mut found)?;
+                let after = SlotMap::fetch(connection, &access)?.settled_epoch(&shard);
+                is_rebalancing |= before.is_none() || after != before;
+                Ok(())
             })?;
         }
-        Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
+        Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new(), is_rebalancing })
     }
 
     /// Asks for one small page, because a whole scan would visit every key of the store.

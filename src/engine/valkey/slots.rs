@@ -44,6 +44,8 @@ pub struct Shard {
     pub slots: Vec<RangeInclusive<u16>>,
     /// The primary, then the replicas by name.
     pub nodes: Vec<Endpoint>,
+    /// The primary's configuration epoch. It grows if a slot leaves the shard and comes back.
+    epoch: u64,
 }
 
 impl SlotMap {
@@ -98,7 +100,7 @@ impl SlotMap {
     /// Returns the map of one shard that has all slots. The first of `nodes` is its primary.
     fn from_shard(nodes: Vec<Endpoint>) -> SlotMap {
         let replicas = Some(nodes.len());
-        let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone() }];
+        let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone(), epoch: 0 }];
         SlotMap { members: nodes, shards, is_ok: true, replicas, migrating: BTreeMap::new() }
     }
 
@@ -215,6 +217,14 @@ impl SlotMap {
         self.shards.iter().find(|shard| shard.slots.iter().any(|range| range.contains(&slot)))
     }
 
+    /// Returns the epoch of `shard` in this map, which must come from the shard's primary. Returns
+    /// `None` if the primary has other slots by now, or is handing one over.
+    pub fn settled_epoch(&self, shard: &Shard) -> Option<u64> {
+        let current = self.shards.iter().find(|own| own.primary().name == shard.primary().name)?;
+        let is_settled = current.slots == shard.slots && self.migrating.is_empty();
+        if is_settled { Some(current.epoch) } else { None }
+    }
+
     /// Returns the slots of a primary.
     pub fn slots_of(&self, primary: &str) -> Vec<u16> {
         let shards = self.shards.iter().filter(|shard| shard.primary().name == primary);
@@ -229,7 +239,7 @@ impl Shard {
         let mut nodes: Vec<Endpoint> = replicas.map(|line| line.endpoint.clone()).collect();
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
         nodes.insert(0, primary.endpoint.clone());
-        Shard { slots: primary.slots.clone(), nodes }
+        Shard { slots: primary.slots.clone(), nodes, epoch: primary.epoch }
     }
 
     pub fn primary(&self) -> &Endpoint {
@@ -252,6 +262,7 @@ struct NodeLine<'a> {
     /// The id of the node that it replicates, or `-`.
     primary: &'a str,
     is_down: bool,
+    epoch: u64,
     slots: Vec<RangeInclusive<u16>>,
     /// The slots that it is handing over, each with the id of its receiver.
     migrating: Vec<(u16, &'a str)>,
@@ -261,7 +272,7 @@ impl<'a> NodeLine<'a> {
     /// Returns `None` for a node that is not a member yet.
     fn parse(line: &'a str, contact: &Endpoint, known: &[Endpoint]) -> Option<NodeLine<'a>> {
         let words: Vec<&'a str> = line.split(' ').collect();
-        let [id, address, flags, primary, _ping, _pong, _epoch, _link, slots @ ..] = &words[..]
+        let [id, address, flags, primary, _ping, _pong, epoch, _link, slots @ ..] = &words[..]
         else {
             return None;
         };
@@ -281,6 +292,7 @@ impl<'a> NodeLine<'a> {
             endpoint,
             primary,
             is_down: flags.contains("fail"),
+            epoch: epoch.parse().ok()?,
             // A migrating slot is listed twice: among the ranges, and once more in brackets.
             slots: slots.iter().copied().filter_map(parse_range).collect(),
             migrating: slots.iter().copied().filter_map(parse_migration).collect(),
@@ -427,6 +439,25 @@ e 10.0.0.5:7005@17005 master,fail - 0 0 0 disconnected
         assert_eq!(replicas("foo"), ["[::1]:7002", "10.0.0.3:7003"]);
         assert_eq!(map.slots_of("contact").len(), 8_191);
         assert_eq!(map.migrating[&5].name, "contact");
+    }
+
+    #[test]
+    fn moved_slot_unsettles_its_shard() {
+        let map = |own_line: &str| {
+            let text = format!("a :1@1 {own_line}\nb db:2@1 master - 0 0 2 connected 100-16383");
+            SlotMap::parse(&text, &Endpoint::named("a", "db:1"), &[])
+        };
+        let shard = &map("myself,master - 0 0 1 connected 0-99").shards[0];
+
+        for (own_line, epoch) in [
+            ("myself,master - 0 0 1 connected 0-99", Some(1)),
+            ("myself,master - 0 0 3 connected 0-99", Some(3)),
+            ("myself,master - 0 0 1 connected 0-99 [5->-b]", None),
+            ("myself,master - 0 0 1 connected 0-98", None),
+            ("myself,slave b 0 0 2 connected", None),
+        ] {
+            assert_eq!(map(own_line).settled_epoch(shard), epoch, "{own_line}");
+        }
     }
 
     #[test]

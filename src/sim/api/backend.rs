@@ -40,8 +40,8 @@ pub trait Backend {
 
     /// Returns the number of keys that have a value.
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
-        let Scanned { found, skipped } = self.scan()?;
-        Ok(Scanned { found: found.len() as u64, skipped })
+        let Scanned { found, skipped, is_rebalancing } = self.scan()?;
+        Ok(Scanned { found: found.len() as u64, skipped, is_rebalancing })
     }
 
     /// Starts a request, and waits for its reply.
@@ -115,6 +115,8 @@ pub struct Scanned<T> {
     pub found: T,
     /// The unreachable nodes. Keys that only they hold are missing.
     pub skipped: Vec<String>,
+    /// True if keys were moving between nodes during the scan, so that any key may be missing.
+    pub is_rebalancing: bool,
 }
 
 /// Admin commands and settings.

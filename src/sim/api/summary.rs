@@ -234,6 +234,9 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     }
 }
 
+/// The note on a listing that was made while the cluster was rebalancing.
+pub const REBALANCING_NOTE: &str = "keys were moving between nodes, so some may be missing";
+
 /// Returns a note if the node runs, but refuses requests.
 pub fn outage_note(name: &str, state: NodeState) -> Option<String> {
     if state.is_outage() { Some(format!("{name} is running, but {state}")) } else { None }

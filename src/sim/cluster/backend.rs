@@ -39,14 +39,20 @@ impl Backend for Cluster {
         self.start_recorded(key, action, &options)
     }
 
+    /// Reads all nodes at one instant, so a ring change cannot hide a key.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        Ok(Scanned { found: self.world.keys(None)?, skipped: self.world.hosts.down_nodes() })
+        Ok(Scanned {
+            found: self.world.keys(None)?,
+            skipped: self.world.hosts.down_nodes(),
+            is_rebalancing: false,
+        })
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
         Ok(Scanned {
             found: self.world.scan_keys()?.keys.len() as u64,
             skipped: self.world.hosts.down_nodes(),
+            is_rebalancing: false,
         })
     }
 

@@ -47,7 +47,8 @@ impl Backend for MapBackend {
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        Ok(Scanned { found: self.0.keys().cloned().collect(), skipped: Vec::new() })
+        let found = self.0.keys().cloned().collect();
+        Ok(Scanned { found, skipped: Vec::new(), is_rebalancing: false })
     }
 }
 

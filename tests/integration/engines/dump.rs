@@ -4,8 +4,10 @@ use std::fs;
 
 use serde_json::json;
 
+use super::addresses::redis_cluster;
 use super::connect::Server;
 use super::{PATIENT, Run};
+use crate::cli::{kvsim, text};
 
 #[test]
 #[ignore = "slow"]
@@ -122,6 +124,31 @@ fn dump_evicts_no_keys() {
     server.cli("DEBUG POPULATE 100 owner 100000");
     assert_eq!(server.run("put a 1; dump a.tsv").last("dump")["keys"], 101);
     assert_eq!(server.count(), 101);
+}
+
+/// The node in the URL is not the donor, so its slot map does not show the migration.
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn dump_fails_while_a_slot_moves() {
+    let [receiver, donor] = redis_cluster();
+    donor.cli("SET foo 1");
+    donor.cli(&format!("CLUSTER SETSLOT 12182 MIGRATING {}", receiver.cli("CLUSTER MYID")));
+    let run_with = |flags: [&str; 2]| {
+        let mut command = kvsim(receiver.folder.path());
+        command.args(["--connect", &receiver.url, "--timeout", PATIENT]).args(flags);
+        let output = command.output().unwrap();
+        let printed = text(&[output.stdout, output.stderr].concat());
+        (output.status.success(), printed.contains("keys were moving between nodes"))
+    };
+
+    assert_eq!(run_with(["-c", "dump a.tsv"]), (false, true));
+    assert!(!receiver.folder.path().join("a.tsv").exists());
+    assert_eq!(run_with(["-c", "keys"]), (true, true));
+    assert_eq!(run_with(["-c", "count"]), (true, true));
+    assert_eq!(run_with(["--remove-prefix", "kvsim:0123abcd:"]), (false, true));
+
+    donor.cli("CLUSTER SETSLOT 12182 STABLE");
+    assert_eq!(run_with(["-c", "dump a.tsv; keys; count"]), (true, false));
 }
 
 /// Takes keys from the simulated cluster to the engine, and back.
