@@ -39,6 +39,7 @@ mod traps;
 mod updates;
 mod views;
 mod workload;
+mod zones;
 
 use kvsim::command::{Response, execute, parse, split};
 use kvsim::simulator::{Error, RequestOptions};

@@ -267,8 +267,8 @@ pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> B
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Chooses new voters for a cluster that has permanently lost the nodes in `gone`: the survivors
-/// with the lowest ids that can still vote.
+/// Chooses new voters for a cluster that has permanently lost the nodes in `gone`: the
+/// [founding voters](founding_voters) of the survivors that can still vote.
 ///
 /// An appointment bypasses the old voters, which is safe only if the missing ones never return.
 /// Every member that is down must therefore be in `gone`.

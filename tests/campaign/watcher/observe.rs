@@ -125,8 +125,9 @@ impl Watcher {
             Observation::TrapKilled => self.hit(Probe::CrashAtMessage, 1),
 
             Observation::Founded => self.on_founded(world),
-            Observation::TopologyChanged { before, .. } => {
+            Observation::TopologyChanged { node, before } => {
                 self.probe_copying(world);
+                self.probe_voter_swap(world, node, before);
                 self.note_aborted_join(world, before);
                 self.on_topology_changed(world, before);
             }

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use kvsim_core::node::ClientAnswer;
 use kvsim_core::protocol::message::Refusal;
-use kvsim_core::ring::topology::Stage;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::{ErrorCode, Key, Level, NodeId, Version, named_enum};
 use kvsim_sim::api::HintOutcome;
 use kvsim_sim::cluster::view::WorldView;
@@ -52,6 +53,10 @@ named_enum! {
         CrashInRecovery = "crash during recovery",
         /// The last running node died in a zone of several nodes, while other zones exist.
         ZoneDown = "whole zone down",
+        /// A voter that stays a member gave its seat to a node of a zone with fewer voters.
+        VoterSwapped = "voter swapped",
+        /// The voter that gave up its seat was the leader.
+        LeaderSwapped = "leader swapped out",
         /// A node died while it waited for a sync of its log.
         CrashBeforeSync = "crash before a sync",
         /// A recovering node refused a read.
@@ -202,6 +207,31 @@ impl Watcher {
         let Some((Stage::Copying, next)) = &record.change else { return };
         self.hit(Probe::UnequalAtCopying, u64::from(stale_replica(world, |_| true).is_some()));
         self.hit(Probe::SeveralLeave, u64::from(next.len() + 1 < record.members.len()));
+    }
+
+    /// Counts the voters that the newest topology has swapped out to spread the voters over the
+    /// zones. The `leader` has committed it.
+    pub fn probe_voter_swap(&mut self, world: &WorldView, leader: NodeId, before: &Topology) {
+        let old = &before.record().voters;
+        let new = &world.topology.record().voters;
+        let is_appointment = world.topology.epoch() != before.epoch().next();
+        if is_appointment || old.len() != new.len() {
+            return;
+        }
+
+        let members = world.ring_members();
+        let old_voters = || members.iter().filter(|member| old.contains(&member.id));
+        let seats =
+            |member: &Member| old_voters().filter(|voter| voter.zone == member.zone).count();
+        let newcomers =
+            members.iter().filter(|member| new.contains(&member.id) && !old.contains(&member.id));
+        let Some(fewest_seats) = newcomers.map(seats).min() else { return };
+        for voter in old_voters() {
+            if !new.contains(&voter.id) && seats(voter) > fewest_seats + 1 {
+                self.hit(Probe::VoterSwapped, 1);
+                self.hit(Probe::LeaderSwapped, u64::from(voter.id == leader));
+            }
+        }
     }
 
     /// Counts a node that has confirmed the fence of a stage, and then stopped answering.

@@ -210,7 +210,8 @@ fn show_counts_the_keys_that_reads_cannot_get() {
 
 #[test]
 fn leader_warns_of_the_zones_that_it_cannot_lose() {
-    for (layout, warning) in [("3", None), ("2", Some("a")), ("1,2,2", None), ("1,4,4", Some("b"))]
+    for (layout, warning) in
+        [("3", None), ("2", Some("a")), ("3,3,3", None), ("1,4,4", None), ("1,4,1", Some("b"))]
     {
         let (replies, _) = json("leader", &["--zones", layout]);
         assert_eq!(replies[0]["critical_zone"].as_str(), warning, "{layout}");

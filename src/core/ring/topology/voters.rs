@@ -1,28 +1,32 @@
-//! Chooses the voters: an odd number of nodes, at most five, preferring low ids.
+//! Chooses the voters: an odd number of nodes, at most five, spread over the zones.
 //!
 //! Voters elect the leader and accept topologies. When a voter leaves the ring, another member
 //! takes its place. An even number of voters survives no more failures than the odd number below
 //! it. So one or two members make one voter, three or four make three, and five or more make five.
 //!
+//! Every zone provides one voter before any zone provides a second, so that a majority survives the
+//! loss of a zone wherever the zones allow it. Among equally good choices the current voters stay,
+//! and low ids come first.
+//!
 //! Caveat: a voter that is only down is not replaced, because it may return and a majority suffices
 //! meanwhile. A voter that has lost its election state is replaced, because it cannot vote until it
 //! is restored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Member, Stage, TopologyRecord};
+use crate::ring::Zone;
 use crate::types::NodeId;
 
 /// The largest number of voters; two of them may fail. With more, each topology would wait for more
 /// disks.
 pub const MAX_VOTERS: usize = 5;
 
-/// Returns a new cluster's initial voters: the members with the lowest ids.
+/// Returns a new cluster's initial voters: the members with the lowest ids in each zone.
 pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
-    let mut founders: Vec<_> = members.iter().map(|member| member.id).collect();
-    founders.sort_unstable();
-    founders.truncate(voter_count(founders.len()));
-    founders
+    let mut candidates: Vec<&Member> = members.iter().collect();
+    candidates.sort_unstable_by_key(|member| member.id);
+    spread_over_zones(&candidates, voter_count(members.len()))
 }
 
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
@@ -55,8 +59,8 @@ impl TopologyRecord {
     /// Returns the voters that the next topology should have, or `None` if they are unchanged.
     ///
     /// Drops the voters that leave the ring or have lost their vote (their election state). Adds
-    /// live nodes that are in both the current and the next ring, lowest id first. The count is
-    /// always odd, and at most [`MAX_VOTERS`].
+    /// live nodes that are in both the current and the next ring, and swaps a voter for such a node
+    /// if that spreads the voters better. The count is always odd, and at most [`MAX_VOTERS`].
     ///
     /// Also returns `None` if there are no voters now, because nobody could approve the change.
     pub(crate) fn next_voters(
@@ -64,38 +68,26 @@ impl TopologyRecord {
         is_alive: NodeTest,
         has_lost_vote: NodeTest,
     ) -> Option<Vec<NodeId>> {
-        let next_members = self.next_members().iter().map(|member| member.id);
-        let eligible: Vec<NodeId> = next_members.filter(|node| !has_lost_vote(*node)).collect();
-        let count = voter_count(eligible.len());
-
-        // Keep the current voters that are still eligible.
-        let mut new_voters: Vec<NodeId> =
-            self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
-        // If there are too many voters, drop those that are down first.
-        new_voters.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
-        new_voters.truncate(count);
-
-        // Fill the remaining seats with live members, lowest id first.
-        let members = self.members.iter().map(|member| member.id);
-        let mut newcomers: Vec<NodeId> = members
-            .filter(|node| {
-                eligible.contains(node) && !self.voters.contains(node) && is_alive(*node)
-            })
+        let is_voter = |node| self.voters.contains(&node);
+        let has_joined = |node| self.members.iter().any(|member| member.id == node);
+        let mut candidates: Vec<&Member> = self
+            .next_members()
+            .iter()
+            .filter(|member| !has_lost_vote(member.id))
+            .filter(|member| is_voter(member.id) || (has_joined(member.id) && is_alive(member.id)))
             .collect();
-        newcomers.sort_unstable();
-        newcomers.truncate(count - new_voters.len());
+        let count = voter_count(candidates.len());
 
-        // Too few live candidates can leave an even count. A newcomer is left out first, and only
-        // then a voter.
-        if (new_voters.len() + newcomers.len()).is_multiple_of(2) {
-            if newcomers.is_empty() {
-                new_voters.pop();
-            } else {
-                newcomers.pop();
-            }
-        }
-        new_voters.append(&mut newcomers);
-        new_voters.sort_unstable();
+        // Prefer the live voters, then the voters that are down, then the newcomers.
+        candidates
+            .sort_by_cached_key(|member| (!is_voter(member.id), !is_alive(member.id), member.id));
+
+        // If there are too many voters, drop those that are down first, whatever their zones.
+        // Otherwise the new voters could lack a live majority, and could never be committed.
+        let spares = candidates.split_off(count);
+        candidates.extend(spares.into_iter().filter(|member| is_alive(member.id)));
+
+        let new_voters = spread_over_zones(&candidates, count);
 
         // The last voter stays until there is another. Otherwise nobody could ever vote again.
         if new_voters.is_empty() {
@@ -106,6 +98,25 @@ impl TopologyRecord {
         }
         Some(new_voters)
     }
+}
+
+/// Chooses `count` of the `candidates`, as evenly from their zones as possible, and otherwise in
+/// the given order. Returns their ids, ascending.
+fn spread_over_zones(candidates: &[&Member], count: usize) -> Vec<NodeId> {
+    // As on the ring, a node's rank is the number of earlier nodes from its own zone.
+    let mut zone_sizes: BTreeMap<&Zone, usize> = BTreeMap::new();
+    let mut ranked = Vec::new();
+    for member in candidates {
+        let earlier = zone_sizes.entry(&member.zone).or_default();
+        ranked.push((*earlier, member.id));
+        *earlier += 1;
+    }
+    // The sort is stable, so nodes of equal rank keep their order.
+    ranked.sort_by_key(|(rank, _)| *rank);
+
+    let mut voters: Vec<NodeId> = ranked.iter().take(count).map(|(_, node)| *node).collect();
+    voters.sort_unstable();
+    voters
 }
 
 /// Returns the largest odd number that exceeds neither `members` nor [`MAX_VOTERS`], or 0.

@@ -114,6 +114,8 @@ impl CoverageGate {
             (hits(Probe::UnequalWhileMoving), seeds),
             // These crashes leave many keys with exactly a quorum, or with none.
             (hits(Probe::ZoneDown), seeds / SEEDS_PER_LOST_ZONE),
+            // These take the vote from a healthy member while the number of voters stays the same.
+            (hits(Probe::VoterSwapped), seeds / SEEDS_PER_SWAP),
         ];
 
         let mut lacks = Vec::new();
@@ -139,6 +141,8 @@ const COMMITS_PER_SEED: u64 = 2;
 const SEEDS_PER_SILENCE: u64 = 25;
 /// A whole zone must die once in so many seeds.
 const SEEDS_PER_LOST_ZONE: u64 = 10;
+/// A voter must be swapped for one of another zone once in so many seeds.
+const SEEDS_PER_SWAP: u64 = 40;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

@@ -211,7 +211,7 @@ const SERVICE: [[u64; 5]; 6] = [
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
 
 /// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but
-/// three.
+/// four.
 #[test]
 #[ignore = "slow"]
 fn all_profiles_run_clean() {
@@ -260,7 +260,7 @@ fn all_profiles_run_clean() {
     );
 
     // These take more seeds than there is time for here.
-    let rare = [Probe::StaleLeader, Probe::SeveralLeave, Probe::RotNoticed];
+    let rare = [Probe::StaleLeader, Probe::SeveralLeave, Probe::RotNoticed, Probe::LeaderSwapped];
     let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
     let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
     assert_eq!(unmet, [""; 0]);
@@ -312,10 +312,10 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "432c536a0499bfa6",
-    "3150c0d67ebb3c41",
+    "f89cffb6f61f01bb",
     "123680181d747cbd",
     "709d471de524c3f1",
-    "89302b2798eac7f6",
+    "57c154c28604aaa3",
     "b8451f48bd3c715e",
     "eb8573b19e444631",
     "010d0bb9e2674371",

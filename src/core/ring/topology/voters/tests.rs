@@ -1,4 +1,7 @@
-//! Tests for choosing voters. Voters are members, and their count is odd.
+//! Tests for choosing voters. Voters are members, their count is odd, and they are spread over the
+//! zones.
+
+use proptest::prelude::*;
 
 use super::super::{Stage, Topology};
 use super::*;
@@ -126,5 +129,123 @@ fn voters_converge_in_one_step() {
                 "from {voters:?} over {nodes:?}"
             );
         }
+    }
+}
+
+/// Returns the members 1, 2 and so on, each in the zone that its letter in `zones` names.
+fn zoned_members(zones: &str) -> Vec<Member> {
+    let mut members = members(1..=zones.len() as u32);
+    for (member, zone) in members.iter_mut().zip(zones.chars()) {
+        member.zone = Zone::new(&zone.to_string());
+    }
+    members
+}
+
+#[test]
+fn founding_voters_are_spread_over_zones() {
+    for (zones, expected) in [
+        ("aaabbbccc", &[1, 2, 4, 5, 7][..]),
+        ("abcabcabc", &[1, 2, 3, 4, 5]),
+        ("abbbbcccc", &[1, 2, 3, 6, 7]),
+        ("aabc", &[1, 3, 4]),
+    ] {
+        let expected: Vec<_> = expected.iter().copied().map(NodeId).collect();
+        assert_eq!(founding_voters(&zoned_members(zones)), expected, "{zones}");
+    }
+}
+
+#[test]
+fn voters_are_swapped_to_spread_them() {
+    for (voters, zones, dead, expected) in [
+        (&[1, 2, 3, 4, 5][..], "aaabbbccc", &[][..], Some(vec![1, 2, 4, 5, 7])),
+        // A voter that is down makes room first, and only for a live node.
+        (&[1, 2, 3, 4, 5], "aaabbbccc", &[1, 7], Some(vec![2, 3, 4, 5, 8])),
+        (&[1, 2, 3, 4, 5], "aaabbbccc", &[7, 8, 9], None),
+        // No choice is better, even while a zone is down.
+        (&[2, 3, 6, 8, 9], "aaabbbccc", &[], None),
+        (&[2, 3, 6, 8, 9], "aaabbbccc", &[1, 2, 3], None),
+        (&[1, 2, 4, 5, 6], "aaabbb", &[], None),
+        // Voter 5 has left. One voter from each zone would be no live majority.
+        (&[1, 2, 3, 4, 5], "aabc", &[3, 4], Some(vec![1, 2, 3])),
+    ] {
+        let record = TopologyRecord { members: zoned_members(zones), ..record(voters, &[]) };
+        assert_eq!(next(&record, dead), expected, "voters {voters:?} of {zones}, dead {dead:?}");
+    }
+}
+
+/// Returns the number of `voters` in each zone, largest first. A smaller list is a better spread.
+fn crowding(voters: &[NodeId], members: &[Member]) -> Vec<usize> {
+    let mut sizes: BTreeMap<&Zone, usize> = BTreeMap::new();
+    for member in members.iter().filter(|member| voters.contains(&member.id)) {
+        *sizes.entry(&member.zone).or_default() += 1;
+    }
+    let mut sizes: Vec<usize> = sizes.into_values().collect();
+    sizes.sort_unstable_by(|one, other| other.cmp(one));
+    sizes
+}
+
+/// Returns every choice of `count` among `nodes`.
+fn choices(nodes: &[NodeId], count: usize) -> impl Iterator<Item = Vec<NodeId>> {
+    let masks = (0..1_u32 << nodes.len()).filter(move |mask| mask.count_ones() as usize == count);
+    masks.map(|mask| {
+        let indices = (0..nodes.len()).filter(|index| mask & (1 << index) != 0);
+        indices.map(|index| nodes[index]).collect()
+    })
+}
+
+/// Up to `max` nodes. The members of a test may lack some of them.
+fn some_nodes(max: usize) -> impl Strategy<Value = BTreeSet<NodeId>> {
+    prop::collection::btree_set((1..=9_u32).prop_map(NodeId), 0..=max)
+}
+
+proptest! {
+    #[test]
+    fn no_founding_voters_are_spread_better(zones in "[a-d]{1,9}") {
+        let members = zoned_members(&zones);
+        let nodes: Vec<_> = members.iter().map(|member| member.id).collect();
+        let best = choices(&nodes, voter_count(nodes.len()))
+            .min_by_key(|choice| (crowding(choice, &members), choice.clone()));
+        prop_assert_eq!(Some(founding_voters(&members)), best);
+    }
+
+    /// Compares the choice with all others: none is spread better, or as well with fewer newcomers.
+    #[test]
+    fn next_voters_match_exhaustive_search(
+        zones in "[a-d]{1,9}",
+        voters in some_nodes(MAX_VOTERS),
+        dead in some_nodes(4),
+        forgetful in some_nodes(1),
+    ) {
+        let members = zoned_members(&zones);
+        let is_alive = |node| !dead.contains(&node);
+        let has_lost_vote = |node| forgetful.contains(&node);
+        let choose = |voters: Vec<NodeId>, members: &[Member]| {
+            let record = TopologyRecord { voters, members: members.to_vec(), ..record(&[], &[]) };
+            record.next_voters(&is_alive, &has_lost_vote).unwrap_or(record.voters)
+        };
+        let current: Vec<NodeId> = voters.iter().copied().collect();
+        let chosen = choose(current.clone(), &members);
+        prop_assert_eq!(&choose(chosen.clone(), &members), &chosen, "the choice must be stable");
+
+        // A node that is down may stay only if it would in a cluster without zones.
+        let without_zones = choose(current, &zoned_members(&"a".repeat(zones.len())));
+        let allowed: Vec<NodeId> = members
+            .iter()
+            .map(|member| member.id)
+            .filter(|node| !has_lost_vote(*node))
+            .filter(|node| is_alive(*node) || without_zones.contains(node))
+            .collect();
+        if voters.is_empty() || allowed.is_empty() {
+            prop_assert!(chosen.iter().eq(&voters));
+            return Ok(());
+        }
+
+        let cost = |choice: &[NodeId]| {
+            let newcomers = choice.iter().filter(|node| !voters.contains(node)).count();
+            (crowding(choice, &members), newcomers)
+        };
+        let all: Vec<_> = choices(&allowed, without_zones.len()).collect();
+        prop_assert!(all.contains(&chosen), "{:?}", chosen);
+        prop_assert_eq!(Some(cost(&chosen)), all.iter().map(|choice| cost(choice)).min());
     }
 }

@@ -53,6 +53,7 @@ fn gate_needs_rare_faults() {
         (Probe::SilentAtRetiring, 80),
         (Probe::UnequalWhileMoving, 2_000),
         (Probe::ZoneDown, 200),
+        (Probe::VoterSwapped, 50),
     ] {
         let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
         totals.probes.insert(probe, 2);
