@@ -9,6 +9,7 @@
 
 pub mod backend;
 pub mod balance;
+mod critical_zones;
 mod fair_share;
 pub mod latency;
 pub mod movement;

@@ -278,7 +278,7 @@ pub static SPECS: &[Spec] = &[
             "Shows what adding or removing a node would move, without changing anything. A node's \
              status is joining, leaving, down or valid (it is up and stays). The columns \
              \"ring now\" and \"ring after\" give the share of the ring for which it is the \
-             primary.",
+             primary, and \"would hold\" the share of the keys of which it would hold a copy.",
         )
         .example("fill 100; plan addnode node4")
         .build(build::plan),

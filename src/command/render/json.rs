@@ -29,6 +29,7 @@ use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::ring_change::zone_warning;
 use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -501,7 +502,12 @@ fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
         base.field(): Duration::from(report.took),
         "new_primaries": report.new_primaries,
     });
-    merge([movement, optional("zone", &report.zone)])
+    merge([
+        movement,
+        optional("zone", &report.zone),
+        optional("critical_zones", &report.critical_zones),
+        optional("warnings", zone_warning(report).as_slice()),
+    ])
 }
 
 fn removal(report: &RingChangeReport, base: TimeBase) -> Value {

@@ -30,15 +30,23 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
         out.lead(&headline);
         transfers(out, &report.pairs, "copy");
     }
+    warn_of_critical_zones(out, report);
 }
 
-/// Shows each member's share of the ring before and after, then the data that would move.
+/// Shows each member's share of the ring before and after, and the share of the keys that it would
+/// hold. Then shows the data that would move.
 pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
         let after = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
-        [member.status.name().to_owned(), percent(member.ring), percent(after), member.id.clone()]
+        [
+            member.status.name().to_owned(),
+            percent(member.ring),
+            percent(after),
+            percent(member.pending_effective),
+            member.id.clone(),
+        ]
     });
-    let header = ["status", "ring now", "ring after", "node"];
+    let header = ["status", "ring now", "ring after", "would hold", "node"];
     let left_aligned_columns = header.len();
     out.table(header, left_aligned_columns, rows);
     if let Some(zone) = &plan.change.zone {
@@ -63,9 +71,26 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
             "The fullest node would have {after:.2} times its fair share (now {before:.2})."
         ));
     }
+    warn_of_critical_zones(out, &plan.change);
 
     let force = if plan.is_forced { " and with `--force`" } else { "" };
     out.dim(&format!("Nothing was changed. To do it, type the command without `plan`{force}."));
+}
+
+/// Returns the warning about a completed or planned change that defeats the zones.
+pub(super) fn zone_warning(report: &RingChangeReport) -> Option<String> {
+    if report.critical_zones.is_empty() {
+        return None;
+    }
+    let zones = report.critical_zones.join(" or ");
+    Some(format!("after this change, losing zone {zones} would leave keys without a quorum"))
+}
+
+fn warn_of_critical_zones(out: &mut TextWriter, report: &RingChangeReport) {
+    if let Some(warning) = zone_warning(report) {
+        out.line(&format!("warning: {warning}"));
+        out.line("hint: to spread the replicas, add a node in a new zone: `addnode ID --zone Z`");
+    }
 }
 
 /// Shows what a repair has copied, dropped and purged, and the nodes that it has skipped.

@@ -30,9 +30,10 @@ use kvsim_core::types::{
     Duration, Epoch, Key, MAX_REPLICAS, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
 
+use super::critical_zones::newly_critical_zones;
 use super::fair_share::fair_shares_of_members;
 use super::summary::{
-    ALL_REPLICAS, NodeLoad, balance, copies_by_node, primary_shares, saturating_sum,
+    ALL_REPLICAS, NodeLoad, balance, copies_by_node, primary_shares, saturating_sum, shares,
 };
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport,
@@ -148,6 +149,7 @@ impl MoveTracker {
 
         let expected = RingChangeReport {
             zone,
+            critical_zones: newly_critical_zones(before, after, replicas),
             nodes: members.iter().map(|member| member.name.to_string()).collect(),
             tokens: members.iter().map(|member| u32::from(member.vnodes)).sum(),
             moved_keys,
@@ -510,6 +512,7 @@ impl RingPlan {
         // A joiner has no share before the change, and a leaving node has none after it.
         let shares_before = primary_shares(topology.ring());
         let shares_after = primary_shares(&new_ring);
+        let replica_shares_after = shares(&new_ring, ALL_REPLICAS);
         let mut members = Vec::new();
         for member in &all_members {
             let status = if !before.contains(member) {
@@ -526,6 +529,10 @@ impl RingPlan {
                 status,
                 ring: shares_before.get(&member.id).copied().unwrap_or_default(),
                 pending: shares_after.get(&member.id).copied().unwrap_or_default(),
+                pending_effective: replica_shares_after
+                    .get(&member.id)
+                    .copied()
+                    .unwrap_or_default(),
             });
         }
         members.sort_by(|one, other| one.id.cmp(&other.id));

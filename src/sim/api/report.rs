@@ -235,6 +235,9 @@ pub struct RingChangeReport {
     pub nodes: Vec<String>,
     /// The zone of the node that joined, if the cluster has zones.
     pub zone: Option<String>,
+    /// The zones that hold a quorum of some key's replicas after the change, if no zone did before
+    /// it. Such a key has no quorum while that zone is down.
+    pub critical_zones: Vec<String>,
     /// The number of tokens that `nodes` have; 0 unless the report
     /// [is counted](RingChangeReport::is_counted).
     pub tokens: u32,
@@ -431,6 +434,8 @@ pub struct PlannedMember {
     pub ring: f64,
     /// The same share in the new ring.
     pub pending: f64,
+    /// The share of the hash space that it replicates in the new ring, from 0 to 1.
+    pub pending_effective: f64,
 }
 
 named_enum! {

@@ -137,6 +137,7 @@ fn ring_change() -> RingChangeReport {
     RingChangeReport {
         nodes: vec!["D".to_owned()],
         zone: None,
+        critical_zones: Vec::new(),
         tokens: 128,
         moved_keys: 2_154,
         named_keys: Vec::new(),

@@ -1,5 +1,5 @@
-//! Zones in flags, data directories and saved files. The scripts `zones` and `zone_mistakes` show
-//! the output of the commands.
+//! Zones in flags, data directories and saved files. The scripts `zones`, `zone_changes` and
+//! `zone_mistakes` show the output of the commands.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
@@ -222,4 +222,51 @@ fn leader_warns_of_the_zones_that_it_cannot_lose() {
             assert_eq!(replies[2]["leader"].is_null(), warning == Some(zone), "{layout} {zone}");
         }
     }
+}
+
+/// The warning must agree with what the loss of each zone does, and a plan with its change.
+#[test]
+fn change_warns_of_the_zones_that_keys_cannot_lose() {
+    for (layout, setup, change, force, critical) in [
+        ("3", "kill node1; removenode node1 --force", "addnode x", "", json!(["b"])),
+        ("3", "kill node1; removenode node1 --force", "addnode x --zone a", "", Value::Null),
+        ("2,2,1", "nodes", "removenode node5", "", json!(["a", "b"])),
+        ("2,2,1", "nodes", "removenode node1", "", Value::Null),
+        ("1,2,2", "kill zone:c", "removenode node4 node5", "--force", json!(["b"])),
+    ] {
+        let commands = format!("fill 50; {setup}; plan {change}; {change} {force}");
+        let (replies, _) = json(&commands, &["--zones", layout]);
+        for reply in &replies[replies.len() - 2..] {
+            assert_eq!(reply["critical_zones"], critical, "{reply}");
+            assert_eq!(reply["warnings"].is_null(), critical.is_null(), "{reply}");
+        }
+
+        let (replies, _) = json(&format!("{commands}; kill zone:b; show"), &["--zones", layout]);
+        let no_quorum = &replies.last().unwrap()["availability"]["no_quorum"];
+        assert_eq!(no_quorum == 0, critical.is_null(), "{commands}");
+    }
+}
+
+/// The command that began the change has failed, so the warning comes with the late report.
+#[test]
+fn stuck_removal_warns_when_it_ends() {
+    let commands = "fill 50; kill node3 --at reading\nremovenode node3\nremovenode node3 --force";
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("s.kvsim"), commands).unwrap();
+    let arguments = ["run", "s.kvsim", "--zones", "2,1", "--replicas", "2"];
+    let output = kvsim(folder.path()).args(arguments).output().unwrap();
+    assert!(text(&output.stderr).contains("KV-E301"), "{}", text(&output.stderr));
+    assert_eq!(text(&output.stdout).matches("losing zone a").count(), 1);
+}
+
+#[test]
+fn plan_shows_the_keys_that_each_node_would_hold() {
+    let commands = "plan addnode x --zone west; addnode x --zone west; nodes";
+    let (replies, _) = json(commands, &["--nodes", "6"]);
+    let shares = |rows: &Value, field: &str| -> Vec<f64> {
+        rows.as_array().unwrap().iter().map(|row| row[field].as_f64().unwrap()).collect()
+    };
+    let planned = shares(&replies[0]["members"], "pending_effective");
+    assert_eq!(planned, shares(&replies[2]["nodes"], "owns"));
+    assert_eq!(planned.last(), Some(&1.0));
 }
