@@ -287,6 +287,9 @@ pub enum CommandError {
     /// The user interrupted the command. `detail` continues the sentence "`load` stopped" with the
     /// resulting state, so it begins with a space or punctuation.
     Stopped { command: &'static str, detail: String },
+    /// The user interrupted a command on a real store, and the diagnostic says what has taken
+    /// effect or still may.
+    StoppedPartway(Diagnostic),
     /// The response could not be written: the reader is gone, or the disk is full.
     Output(io::Error),
 }
@@ -331,12 +334,15 @@ impl CommandError {
         CommandError::Stopped { command, detail: "; nothing was changed".to_owned() }
     }
 
-    /// Returns the code that users search for. An interruption and a broken output have none.
+    /// Returns the code that users search for. A plain interruption and a broken output have
+    /// none.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             CommandError::Usage(_) => Some(ErrorCode::Usage),
             CommandError::Cluster { error, .. } => Some(error.code()),
-            CommandError::Session(diagnostic) => diagnostic.code,
+            CommandError::Session(diagnostic) | CommandError::StoppedPartway(diagnostic) => {
+                diagnostic.code
+            }
             CommandError::Load { cause, .. } | CommandError::Fill { cause, .. } => cause.code,
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => {
@@ -354,7 +360,7 @@ impl CommandError {
             Self::Cluster { error, hint } => {
                 Diagnostic { hint: hint.clone(), ..error.diagnostic() }
             }
-            Self::Session(diagnostic) => diagnostic.clone(),
+            Self::Session(diagnostic) | Self::StoppedPartway(diagnostic) => diagnostic.clone(),
             Self::File { path, problem, consequence, remedy } => {
                 Diagnostic::new(ErrorCode::File, format!("{path}: {problem}, so {consequence}"))
                     .hint(remedy.to_owned())

@@ -30,9 +30,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, check_new_name};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
-    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode,
-    FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions,
-    Role, ServerChangeReport, ServerReport,
+    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Diagnostic, Error,
+    ErrorCode, FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport,
+    OpenTransactions, Role, ServerChangeReport, ServerReport,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
@@ -915,7 +915,8 @@ fn check_size(nodes: usize) -> Result<(), Error> {
 
 /// Marks an error as leaving a membership change incomplete.
 fn unfinished(failure: &Error, hint: String) -> Error {
-    Error::External(failure.diagnostic().hint(hint).context("the change is incomplete"))
+    let diagnostic = failure.diagnostic().hint(hint).context("the change is incomplete");
+    Error::External(Diagnostic { is_indeterminate: true, ..diagnostic })
 }
 
 /// The maximum number of local nodes. Each pair of nodes holds several connections, which pass

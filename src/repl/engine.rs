@@ -19,14 +19,13 @@ use super::progress::{Progress, Report};
 use super::{check_range, verdict};
 use crate::command::Hints;
 use crate::command::grammar::{BulkCommand, OperatorCommand, SessionCommand, Spec, TimeCommand};
-use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandBackend, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
 impl CommandBackend for EngineCluster {}
 
 /// Executes a command on a real engine. If Ctrl-C has interrupted it, its error usually becomes
-/// [`CommandError::Stopped`].
+/// [`CommandError::Stopped`] or [`CommandError::StoppedPartway`].
 pub(super) fn run(
     cluster: &mut EngineCluster,
     spec: &Spec,
@@ -63,7 +62,16 @@ pub(super) fn run(
         Err(error) if matches!(error.cluster_error(), Some(Error::Unsupported { .. })) => {
             Err(error)
         }
-        Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
+        // Only the original error can tell what was changed, and how to continue safely.
+        Err(error) if cluster.must_stop() && may_have_effect(&error) => {
+            Err(CommandError::StoppedPartway(error.diagnostic()))
+        }
+        Err(CommandError::Cluster { .. }) if cluster.is_operator() && cluster.must_stop() => {
+            Err(match spec.effect {
+                Effect::Writes => CommandError::stopped_unchanged(spec.name),
+                _ => CommandError::Stopped { command: spec.name, detail: String::new() },
+            })
+        }
         // Keep timeout errors, which are more informative than "stopped".
         Err(CommandError::Cluster { error, .. })
             if cluster.must_stop() && error.code() != ErrorCode::Timeout =>
@@ -77,28 +85,10 @@ pub(super) fn run(
     }
 }
 
-/// Converts an interrupted command's error into one that reports its progress.
-fn stopped(spec: &Spec, error: CommandError) -> CommandError {
-    let detail = match error {
-        CommandError::Load { line, .. } => {
-            format!(" at line {line}")
-        }
-        // `number` is the key that has failed, counted from 1.
-        CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
-        CommandError::Cluster { error, hint } if error.is_indeterminate() => {
-            // The outcome is indeterminate, as after a timeout, so keep the retry advice.
-            match hint {
-                Some(hint) => format!(", but may still take effect; {hint}"),
-                None => ", but may still take effect".to_owned(),
-            }
-        }
-        CommandError::Cluster { .. } if spec.effect == Effect::Writes => {
-            "; nothing was changed".to_owned()
-        }
-        CommandError::Cluster { .. } => String::new(),
-        error => return error,
-    };
-    CommandError::Stopped { command: spec.name, detail }
+/// Returns true if the failed command may have changed something, or still may.
+fn may_have_effect(error: &CommandError) -> bool {
+    matches!(error, CommandError::Load { .. } | CommandError::Fill { .. })
+        || error.diagnostic().is_indeterminate
 }
 
 /// Executes a command as on any backend, within the rules for a guest.
@@ -225,23 +215,11 @@ const MAX_BENCHMARK_OPS: usize = 10_000_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::grammar::find;
 
     #[test]
-    fn stopped_write_may_take_effect() {
-        let error = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
-        let text = stopped(find("put").unwrap(), error.into()).to_string();
-        assert!(text.starts_with("`put` stopped, but may still take effect; "), "{text}");
-        assert!(text.ends_with("write it again"), "{text}");
-    }
-
-    #[test]
-    fn stopped_fill_counts_its_keys() {
-        let source = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
-        let error = stopped(
-            find("fill").unwrap(),
-            CommandError::Fill { number: 8, last_sent: 8, cause: source.diagnostic().into() },
-        );
-        assert_eq!(error.to_string(), "`fill` stopped after 7 keys");
+    fn only_a_sent_write_may_have_effect() {
+        let asked = "node a does not answer".to_owned();
+        assert!(may_have_effect(&Error::WriteUnanswered { asked }.into()));
+        assert!(!may_have_effect(&Error::NoNodes.into()));
     }
 }

@@ -21,7 +21,9 @@ impl Flow {
     pub fn after(result: &CommandResult) -> Flow {
         match result {
             Ok(Response::Exit) => Flow::Exit,
-            Err(CommandError::Stopped { .. }) => Flow::Interrupted,
+            Err(CommandError::Stopped { .. } | CommandError::StoppedPartway(_)) => {
+                Flow::Interrupted
+            }
             _ => Flow::Continue,
         }
     }

@@ -38,6 +38,11 @@ impl Backend for EngineCluster {
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+        // `mput` and `mget` continue after a key has failed, even if Ctrl-C was the reason.
+        if self.retry.is_interrupted() {
+            let message = "the request was not sent, because the command was stopped";
+            return Err(error(ErrorCode::Unavailable, message, "try again"));
+        }
         self.send(&request)
     }
 

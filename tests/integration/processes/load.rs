@@ -1,10 +1,17 @@
-//! Tests joins, removals and crashes of real processes under client load.
+//! Tests joins, removals and crashes of real processes under client load, and Ctrl-C during
+//! commands that write many keys.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::world::{self, Client, Node, World, wait_until};
+use crate::cli::{parsed, text};
 
 #[test]
 #[ignore = "slow"]
@@ -188,6 +195,91 @@ fn read_all<'a>(nodes: &[Node], keys: &[&'a String]) -> Vec<&'a String> {
         let readers: Vec<_> = parts.map(|part| scope.spawn(|| lost(part))).collect();
         readers.into_iter().flat_map(|reader| reader.join().unwrap()).collect()
     })
+}
+
+#[test]
+fn stopped_load_admits_later_lines() {
+    let stopped = stop_at_key1("load keys.tsv");
+    stopped.assert_admits("`load` stopped at line 1 of keys.tsv (lines up to ");
+}
+
+#[test]
+fn stopped_fill_admits_later_keys() {
+    let stopped = stop_at_key1("fill 200");
+    stopped.assert_admits("`fill` stopped at key1 (keys up to key");
+}
+
+#[test]
+fn stopped_mput_sends_no_more_keys() {
+    let printed = stop_at_key1("mput SERVED 1 key1 1 last 1").printed;
+    assert!(printed.contains("the request was not sent"), "{printed}");
+}
+
+/// The outcome of a command that Ctrl-C has stopped.
+struct StoppedCommand {
+    printed: String,
+    exit_code: Option<i32>,
+    /// The numbers of the keys that are stored on the node that was running.
+    stored: Vec<u64>,
+}
+
+impl StoppedCommand {
+    /// Checks that `prefix` is followed by a number that covers every stored key.
+    #[track_caller]
+    fn assert_admits(&self, prefix: &str) {
+        let StoppedCommand { printed, exit_code, stored } = self;
+        let (_, rest) = printed.split_once(prefix).unwrap_or_else(|| panic!("{printed}"));
+        let last: u64 = rest.split(' ').next().unwrap().parse().unwrap();
+        assert!(stored.iter().all(|number| *number <= last), "{stored:?}: {printed}");
+        assert_eq!(*exit_code, Some(130), "{printed}");
+    }
+}
+
+/// Runs `line` while the only replica of `key1` is frozen, and sends Ctrl-C once the other node has
+/// stored a key. `SERVED` stands for a key of that node, and `keys.tsv` has the keys of `fill 200`.
+fn stop_at_key1(line: &str) -> StoppedCommand {
+    let mut world = World::new();
+    let first = Node::new();
+    world.start(first, &["--replicas", "1"]);
+    world.await_ready(first);
+    let nodes = [first, world.join(first)];
+    nodes.iter().for_each(|node| world.await_members(*node, 2));
+
+    let directory = tempfile::tempdir().unwrap();
+    let keys: Vec<String> = (1..=200).map(|number| format!("key{number}")).collect();
+    fs::write(directory.path().join("keys.tsv"), keys.join("\tv\n") + "\tv\n").unwrap();
+    let mut client = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+        .args(["client", "--peers", &first.address(), "--timeout", "60s", "--format", "json"])
+        .current_dir(directory.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut input = client.stdin.take().unwrap();
+    let mut replies = BufReader::new(client.stdout.take().unwrap()).lines().map(Result::unwrap);
+
+    let mut replica_of = |key: &str| {
+        writeln!(input, "where {key}").unwrap();
+        let name = parsed(&replies.next().unwrap())["replicas"][0].take();
+        *nodes.iter().find(|node| name == *node.port.to_string()).unwrap()
+    };
+    let frozen = replica_of("key1");
+    let served: Vec<_> = keys.iter().filter(|key| replica_of(key) != frozen).collect();
+    let running = replica_of(served[0]);
+
+    world.signal(frozen, "STOP");
+    writeln!(input, "{}", line.replace("SERVED", served[0])).unwrap();
+    wait_until("a key is stored", || world::get(running, served[0]).is_some());
+    kill_process(Pid::from_child(&client), Signal::INT).unwrap();
+    let output = client.wait_with_output().unwrap();
+
+    let stored = served.iter().filter(|key| world::get(running, key).is_some());
+    StoppedCommand {
+        printed: replies.collect::<String>() + &text(&output.stderr),
+        exit_code: output.status.code(),
+        stored: stored.map(|key| key["key".len()..].parse().unwrap()).collect(),
+    }
 }
 
 /// Waits until so many more are done; as long as it takes, if only it goes on.
