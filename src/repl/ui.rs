@@ -4,13 +4,14 @@
 //! session: it handles one input at a time, lets virtual time pass between inputs, and publishes
 //! the new state after each change.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
+use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
@@ -74,16 +75,34 @@ fn serve(
     page.publish(repl, &panel);
 
     // The page has a state to show now, so the user can open it.
-    writeln!(terminal.answers, "{}", page.server.url())?;
-    let is_open = opens_browser && open::that_detached(page.server.url()).is_ok();
-    let hint = if is_open {
-        "This address is opening in your browser"
+    let url = page.server.url();
+    writeln!(terminal.answers, "{url}")?;
+    // The file is removed when this function returns, because a browser may be slow to read it.
+    let redirect = if opens_browser { open_in_browser(&url).ok() } else { None };
+    let hint = if redirect.is_some() {
+        // A sandboxed browser may be unable to read the file.
+        "If your browser does not show the page, open this address"
     } else {
         "Open this address in a browser"
     };
     terminal.notice(&format!("{hint}. Press Ctrl-C to stop."));
 
     Ok(page.handle_inputs(repl, &mut panel)?)
+}
+
+/// Opens a file that redirects to `url`, and returns that file. The URL itself must not be an
+/// argument of the browser, because other users could read its token in the list of processes.
+fn open_in_browser(url: &str) -> io::Result<TempPath> {
+    // Only its owner can read a temporary file.
+    let mut file = tempfile::Builder::new().prefix("kvsim-ui-").suffix(".html").tempfile()?;
+    writeln!(
+        file,
+        r#"<!doctype html><meta http-equiv="refresh" content="0;url={url}"><title>kvsim</title>
+<a href="{url}">Open kvsim</a>"#
+    )?;
+    let path = file.into_temp_path();
+    open::that_detached(&path)?;
+    Ok(path)
 }
 
 /// The server of the page, with the names that it completes.

@@ -18,6 +18,8 @@ use super::lessons::{SOLUTIONS, exercises, opening_answers};
 use super::save::page_events;
 use crate::cli::{kvsim, parsed};
 
+const KVSIM: &str = env!("CARGO_BIN_EXE_kvsim");
+
 struct Ui {
     process: Child,
     folder: TempDir,
@@ -44,14 +46,12 @@ impl Ui {
     }
 
     fn start_plain(arguments: &[&str]) -> Ui {
+        Ui::spawn(Command::new(KVSIM).args(["ui", "--no-open"]).args(arguments))
+    }
+
+    fn spawn(command: &mut Command) -> Ui {
         let folder = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-        command.current_dir(folder.path());
-        command
-            .args(["ui", "--no-open"])
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
+        command.current_dir(folder.path()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().unwrap();
         let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         let (host, query) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
@@ -191,6 +191,38 @@ fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
     }
     let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
     assert!(replayable_script(&mut ui).contains("\nfill 10\n"));
+}
+
+/// Only on Linux is the program that opens the browser looked up in the `PATH`.
+#[cfg(target_os = "linux")]
+#[test]
+fn browser_gets_the_token_in_a_private_file() {
+    use std::os::unix::fs::PermissionsExt;
+
+    use crate::processes::world::patiently;
+
+    let browser = tempfile::tempdir().unwrap();
+    let launcher = browser.path().join("xdg-open");
+    fs::write(&launcher, "#!/bin/sh\necho \"$@\" > arguments\n").unwrap();
+    fs::set_permissions(&launcher, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut ui = Ui::spawn(Command::new(KVSIM).arg("ui").env("PATH", browser.path()));
+
+    let arguments = patiently("the browser is opened", || {
+        let line = fs::read_to_string(ui.folder.path().join("arguments")).ok()?;
+        Some(line.strip_suffix('\n')?.to_owned())
+    });
+    assert!(!arguments.contains("token"), "{arguments}");
+    assert_eq!(fs::metadata(&arguments).unwrap().permissions().mode() & 0o777, 0o600);
+    let redirect = format!(r#"content="0;url=http://{}/{}""#, ui.host, ui.query);
+    assert!(fs::read_to_string(&arguments).unwrap().contains(&redirect));
+
+    // To the server, a redirect from a file comes from another site.
+    let headers =
+        format!("Host: {}\r\nSec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document", ui.host);
+    assert_eq!(ui.status(&format!("GET /{}", ui.query), &headers, ""), 200);
+
+    ui.end("arguments");
+    assert!(!fs::exists(&arguments).unwrap());
 }
 
 #[test]
