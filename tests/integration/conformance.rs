@@ -1,4 +1,5 @@
-//! One suite for every backend: a map, the simulated cluster, kvsim's processes, etcd and Valkey.
+//! One suite for every backend: a map, the simulated cluster, kvsim's processes, etcd, Valkey and
+//! Redis. A backend lists the features that it offers, and [`assert_conforms`] chooses the checks.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -11,42 +12,44 @@ use kvsim::command::render::TextStyle;
 use kvsim::command::render::text::render as render_text;
 use kvsim::command::split::statements;
 use kvsim::command::{CommandBackend, CommandError, execute, parse};
-use kvsim::simulator::{ErrorCode, RequestOptions};
+use kvsim::simulator::{ErrorCode, ReadReport, RequestOptions};
 use kvsim_sim::api::{KeyAction, KeyRequest};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
+use self::Feature::*;
+
+/// Something that only some backends offer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Feature {
+    /// Conditional writes and increments.
+    Changes,
+    Versions,
+    Ttl,
+    Transactions,
+    Consistency,
+    Repair,
+    Overview,
+    Leader,
+    Ring,
+    NodeViews,
+    Waiting,
+    Simulator,
+    Faults,
+}
+
+/// The features of every real or simulated store.
+const STORE: &[Feature] = &[Changes, Ttl, Consistency, Overview];
+/// The further features of kvsim's own nodes, simulated or real.
+const OWN_NODES: &[Feature] = &[Versions, Transactions, Repair, Leader, Ring, NodeViews];
+
 #[test]
 fn map_conforms() {
-    let mut map = map::MapBackend::default();
-    assert_serves_keys(&mut map);
-    assert_offers(&mut map, &[]);
+    assert_conforms(&mut map::MapBackend::default(), &[]);
 }
 
 #[test]
 fn simulated_cluster_conforms() {
-    let (mut cluster, _) =
-        Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
-    assert_serves_keys(&mut cluster);
-
-    let all = [
-        "consistency",
-        "repair",
-        "overview",
-        "leader",
-        "ring",
-        "node views",
-        "faults",
-        "waiting",
-        "simulator",
-        "changes",
-    ];
-
-    assert_offers(&mut cluster, &all);
-    assert_knows_versions(&mut cluster);
-    assert_changes_keys(&mut cluster);
-    assert_runs_transactions(&mut cluster);
-    assert_increment_keeps_ttl(&mut cluster);
-    assert_dump_keeps_ttl(&mut cluster);
+    assert_conforms(&mut simulated(), &[STORE, OWN_NODES, &[Waiting, Faults, Simulator]].concat());
 }
 
 #[cfg(unix)]
@@ -62,17 +65,37 @@ fn live_nodes_conform() {
         ..EngineSettings::default()
     };
     let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
-    assert_serves_keys(&mut client);
-    assert_json_names(&mut client, &["nodes", "stats", "show", "where apple", "leader"]);
-    assert_offers(
-        &mut client,
-        &["consistency", "repair", "overview", "leader", "ring", "node views", "changes"],
-    );
-    assert_knows_versions(&mut client);
-    assert_changes_keys(&mut client);
-    assert_runs_transactions(&mut client);
-    assert_increment_keeps_ttl(&mut client);
-    assert_dump_keeps_ttl(&mut client);
+    assert_conforms(&mut client, &[STORE, OWN_NODES].concat());
+}
+
+/// Runs each check whose features are all `offered`. A backend cannot avoid a check by omitting a
+/// feature, because it must then refuse that feature's commands.
+fn assert_conforms<B: CommandBackend>(backend: &mut B, offered: &[Feature]) {
+    type Check<B> = fn(&mut B);
+    let checks: &[(&[Feature], Check<B>)] = &[
+        (&[], assert_serves_keys),
+        (&[Changes], assert_changes_keys),
+        (&[Versions], assert_knows_versions),
+        (&[Transactions], assert_runs_transactions),
+        (&[Ttl], assert_dump_keeps_ttl),
+        (&[Ttl, Changes], assert_expired_key_is_absent),
+        (&[Ttl, Changes], assert_writes_set_ttl),
+        (&[Ttl, Changes], |backend| assert_increment_keeps_ttl(backend, &["incr visits"])),
+        (&[Ttl, Transactions], |backend| {
+            assert_increment_keeps_ttl(backend, &["begin", "incr visits", "put other 1", "commit"]);
+        }),
+        (&[Overview], |backend| {
+            assert_json_names(backend, &["nodes", "stats", "show", "where apple"]);
+        }),
+        (&[Leader], |backend| assert_json_names(backend, &["leader"])),
+    ];
+    for (needed, check) in checks {
+        if needed.iter().all(|feature| offered.contains(feature)) {
+            check(backend);
+        }
+    }
+    // This comes last, because it kills a node.
+    assert_offers(backend, offered);
 }
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and
@@ -185,16 +208,55 @@ fn assert_runs_transactions(backend: &mut impl CommandBackend) {
     }
 }
 
-/// Increments a key with a TTL by itself, and then in a transaction.
-fn assert_increment_keeps_ttl(backend: &mut impl CommandBackend) {
-    let get = || KeyRequest::new(b"visits", KeyAction::Get, &RequestOptions::default()).unwrap();
-    run(backend, "put visits 1 --ttl 3600s").unwrap();
-    let before = backend.call(get()).unwrap().into_read();
-    for line in ["incr visits", "begin", "incr visits", "put other 1", "commit"] {
+/// Runs `lines`, which increment a key that has a TTL.
+fn assert_increment_keeps_ttl(backend: &mut impl CommandBackend, lines: &[&str]) {
+    run(backend, "put visits 1 --ttl 1h").unwrap();
+    let before = read(backend, "visits");
+    for line in lines {
         run(backend, line).unwrap();
     }
-    let after = backend.call(get()).unwrap().into_read();
-    assert_eq!((&*after.value.unwrap(), after.expires), (&b"3"[..], Some(before.expires.unwrap())));
+    let after = read(backend, "visits");
+    assert_eq!(after.value.as_deref(), Some(&b"2"[..]));
+    assert_eq!(hours_left(&after), Some(1), "{lines:?}");
+    // Only kvsim's nodes report the exact time.
+    assert_eq!(after.expires, before.expires);
+}
+
+/// A write replaces the TTL along with the value, and a refused write changes neither.
+fn assert_writes_set_ttl(backend: &mut impl CommandBackend) {
+    let script = [
+        ("put timed 1 --ttl 1h --if-absent", Some(1)),
+        ("put timed 2 --ttl 5h --if-absent", Some(1)),
+        ("put timed 2 --if 0", Some(1)),
+        ("put timed 2 --ttl 2h --if 1", Some(2)),
+        ("put timed 3 --if 2", None),
+        ("put timed 4 --ttl 3h", Some(3)),
+        ("put timed 5", None),
+        ("put timed 6 --ttl 4h", Some(4)),
+        ("del timed", None),
+        ("incr timed", None),
+    ];
+    for (line, hours) in script {
+        if let Err(error) = run(backend, line) {
+            assert_eq!(error.code(), Some(ErrorCode::ConditionFailed), "{line}: {error}");
+        }
+        assert_eq!(hours_left(&read(backend, "timed")), hours, "{line}");
+    }
+}
+
+/// Lets a key expire, and checks that neither a listing nor an increment sees its value.
+fn assert_expired_key_is_absent(backend: &mut impl CommandBackend) {
+    run(backend, "put brief 41 --ttl 1ms").unwrap();
+    let has_expired = (0..600).any(|_| {
+        // etcd rounds a TTL up to seconds. On a backend that cannot wait, the gets take long
+        // enough.
+        let _ = run(backend, "advance 100ms");
+        read(backend, "brief").value.is_none()
+    });
+    assert!(has_expired);
+    assert!(!run(backend, "keys").unwrap().contains("brief"));
+    assert!(run(backend, "incr brief").unwrap().contains("PUT brief = 1\n"));
+    assert_eq!(read(backend, "brief").ttl, None);
 }
 
 /// Overwrites a key with a TTL and one without, and loads a dump of them.
@@ -202,33 +264,43 @@ fn assert_dump_keeps_ttl(backend: &mut impl CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
-    for line in
-        ["put lease 1 --ttl 1h", "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load]
-    {
+    let lease = r#"put lease "\xff\r\n" --ttl 10h"#;
+    for line in [lease, "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load] {
         run(backend, line).unwrap();
     }
-    let mut ttl = |key: &[u8]| {
-        let get = KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap();
-        backend.call_batch(vec![get]).remove(0).unwrap().into_read().ttl
-    };
-    assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().as_micros()));
-    assert_eq!(ttl(b"kept"), None);
+    let lease = read(backend, "lease");
+    assert_eq!((lease.value.as_deref(), hours_left(&lease)), (Some(&b"\xff\r\n"[..]), Some(10)));
+    assert_eq!(read(backend, "kept").ttl, None);
+}
+
+/// Reads a key in a batch, because every store then reports the TTL.
+fn read(backend: &mut impl CommandBackend, key: &str) -> ReadReport {
+    let get = KeyRequest::new(key.as_bytes(), KeyAction::Get, &RequestOptions::default()).unwrap();
+    backend.call_batch(vec![get]).remove(0).unwrap().into_read()
+}
+
+/// Returns the TTL of a value, rounded to hours.
+fn hours_left(read: &ReadReport) -> Option<u64> {
+    Some((read.ttl?.as_secs() + 1_800) / 3_600)
 }
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147
 /// otherwise.
-fn assert_offers(backend: &mut impl CommandBackend, offered: &[&str]) {
+fn assert_offers(backend: &mut impl CommandBackend, offered: &[Feature]) {
     let needs = [
-        ("consistency", vec!["consistency --write quorum"]),
-        ("repair", vec!["repair"]),
-        ("overview", vec!["where apple", "nodes", "show", "stats"]),
-        ("leader", vec!["leader"]),
-        ("ring", vec!["show node1", "keys node1", "ring"]),
-        ("changes", vec!["incr offered", "put offered 2 --if 1"]),
-        ("node views", vec!["members", "metrics"]),
-        ("waiting", vec!["advance 1ms", "wait failover"]),
+        (Consistency, vec!["consistency --write quorum"]),
+        (Repair, vec!["repair"]),
+        (Overview, vec!["where apple", "nodes", "show", "stats"]),
+        (Leader, vec!["leader"]),
+        (Ring, vec!["show node1", "keys node1", "ring"]),
+        (Changes, vec!["incr offered", "put offered 2 --if 1"]),
+        (Versions, vec!["del offered --if-version 1.0.0"]),
+        (Ttl, vec!["put offered 3 --ttl 1h"]),
+        (Transactions, vec!["begin", "commit"]),
+        (NodeViews, vec!["members", "metrics"]),
+        (Waiting, vec!["advance 1ms", "wait failover"]),
         (
-            "simulator",
+            Simulator,
             vec![
                 "step",
                 "clock",
@@ -241,31 +313,30 @@ fn assert_offers(backend: &mut impl CommandBackend, offered: &[&str]) {
                 "explain put explained yes",
             ],
         ),
-        ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
+        (Faults, vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
     ];
     for (needed, lines) in needs {
         // A command that is refused has no effect. A real store may not answer after the faults.
-        if needed == "faults" {
-            let expected = if offered.contains(&"simulator") { "yes" } else { "(nil)" };
+        if needed == Faults {
+            let expected = if offered.contains(&Simulator) { "yes" } else { "(nil)" };
             assert!(run(backend, "get explained").unwrap().starts_with(expected));
         }
         let expected =
             if offered.contains(&needed) { Ok(()) } else { Err(Some(ErrorCode::Unsupported)) };
         for line in lines {
-            assert_eq!(
-                run(backend, line).map(drop).map_err(|error| error.code()),
-                expected,
-                "{line}"
-            );
+            let result = match run(backend, line).map_err(|error| error.code()) {
+                // A condition that fails was supported too.
+                Ok(_) | Err(Some(ErrorCode::ConditionFailed)) => Ok(()),
+                Err(code) => Err(code),
+            };
+            assert_eq!(result, expected, "{line}");
         }
     }
 }
 
 /// Checks that each answer has all the names of the simulated cluster's, also for each node.
-#[cfg(unix)]
 fn assert_json_names(backend: &mut impl CommandBackend, lines: &[&str]) {
-    let (mut simulated, _) =
-        Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
+    let mut simulated = simulated();
     run(&mut simulated, "wait failover").unwrap();
     for line in lines {
         let (expected, found) = (json(&mut simulated, line), json(backend, line));
@@ -278,8 +349,11 @@ fn assert_json_names(backend: &mut impl CommandBackend, lines: &[&str]) {
     }
 }
 
+fn simulated() -> Cluster {
+    Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap().0
+}
+
 /// Executes one command, and returns its JSON.
-#[cfg(unix)]
 fn json(backend: &mut impl CommandBackend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| {}).unwrap();

@@ -14,27 +14,19 @@ use crate::cli::{kvsim, objects};
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_conforms() {
-    let mut cluster = start(EngineKind::Etcd);
-    assert_serves_keys(&mut cluster);
-    assert_changes_keys(&mut cluster);
-    assert_knows_versions(&mut cluster);
-    assert_dump_keeps_ttl(&mut cluster);
-    assert_json_names(&mut cluster, &["nodes", "stats", "show", "where apple", "leader"]);
-    assert_offers(
-        &mut cluster,
-        &["consistency", "overview", "leader", "faults", "waiting", "changes"],
-    );
+    assert_engine_conforms(EngineKind::Etcd, &[Versions, Leader]);
 }
 
 #[test]
 #[ignore = "needs Valkey: .ci/test-engines runs it"]
 fn valkey_conforms() {
-    let mut cluster = start(EngineKind::Valkey);
-    assert_serves_keys(&mut cluster);
-    assert_changes_keys(&mut cluster);
-    assert_dump_keeps_ttl(&mut cluster);
-    assert_json_names(&mut cluster, &["nodes", "stats", "show", "where apple"]);
-    assert_offers(&mut cluster, &["consistency", "overview", "faults", "waiting", "changes"]);
+    assert_engine_conforms(EngineKind::Valkey, &[]);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn redis_conforms() {
+    assert_engine_conforms(EngineKind::Redis, &[]);
 }
 
 #[test]
@@ -115,13 +107,13 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
     pairs
 }
 
-/// Starts another store than kvsim. Its own nodes would be processes of this test's program.
-fn start(kind: EngineKind) -> impl CommandBackend {
+/// Starts another store than kvsim, and runs the suite on it. kvsim's own nodes would be processes
+/// of this test's program.
+fn assert_engine_conforms(kind: EngineKind, own_features: &[Feature]) {
     let settings = EngineSettings {
         timeout: kvsim_core::types::Duration::from_secs(20),
         ..EngineSettings::default()
     };
     let mut cluster = EngineCluster::start(kind, &settings).unwrap();
-    assert_eq!(run(&mut cluster, "begin").unwrap_err().code(), Some(ErrorCode::Unsupported));
-    cluster
+    assert_conforms(&mut cluster, &[STORE, &[Waiting, Faults], own_features].concat());
 }
