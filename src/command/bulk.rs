@@ -4,6 +4,7 @@
 //! reads them in batches. A file with no [`FileFormat`] (`None`) has kvsim's native format,
 //! [`lines`].
 
+mod delimiter;
 mod input;
 mod json_lines;
 mod lines;

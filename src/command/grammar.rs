@@ -21,7 +21,7 @@ use std::path::PathBuf;
 pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
-    DataCommand, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand,
+    DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand,
     SessionCommand, TimeCommand, TransactionCommand,
 };
 pub use table::SPECS;
@@ -158,6 +158,8 @@ named_enum! {
         Path = "a file name",
         /// The format of a file of keys.
         FileFormat = "one of csv, tsv, jsonl",
+        /// The delimiter of a CSV file.
+        Delimiter = "one of ',', ';', '|'",
         /// The number of a lesson, or a file.
         Lesson = "the number of a lesson, or a file name",
         /// The ratio of reads to writes: `90/10`.
@@ -212,6 +214,7 @@ impl ArgKind {
             // Keywords match in any case.
             Self::Setting => find_keyword(text, &SettingName::ALL.map(SettingName::name)),
             Self::FileFormat => find_keyword(text, &FileFormat::ALL.map(FileFormat::name)),
+            Self::Delimiter => find_keyword(text, &Delimiter::ALL.map(Delimiter::name)),
             Self::Workload => find_keyword(text, &Ycsb::ALL.map(Ycsb::name)),
             Self::Scope => find_keyword(text, &HealScope::ALL.map(HealScope::name)),
             Self::Stage => find_keyword(text, &KillStage::ALL.map(KillStage::name)),
@@ -287,6 +290,7 @@ impl ArgKind {
             | Self::Weight
             | Self::Level
             | Self::FileFormat
+            | Self::Delimiter
             | Self::Mix
             | Self::Size
             | Self::Exponent

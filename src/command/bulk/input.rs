@@ -1,11 +1,12 @@
 //! Line-by-line input for `load`, and the types shared by all format readers.
 
 use std::io::{self, BufRead, Read};
+use std::mem;
 use std::path::Path;
 
 use kvsim_core::types::Duration;
 
-use crate::command::files::{self, InputFile, OpenFn, UTF_16_MARKS};
+use crate::command::files::{self, BYTE_ORDER_MARK, InputFile, OpenFn, UTF_16_MARKS};
 use crate::command::response::LoadReport;
 
 /// Reads the records of one file format from an [`Input`]. A record may span several lines.
@@ -82,6 +83,29 @@ impl Input {
             return Err(bad_line(self.line_number, TOO_LONG));
         }
         Ok(true)
+    }
+
+    /// Returns the current line, without the file's byte order mark.
+    pub fn text(&self) -> &[u8] {
+        match self.line.strip_prefix(BYTE_ORDER_MARK) {
+            Some(rest) if self.line_number == 1 => rest,
+            _ => &self.line,
+        }
+    }
+
+    /// Returns true if the current line has only a line end. The CSV parser skips such lines.
+    pub fn is_blank(&self) -> bool {
+        self.text().iter().all(|byte| matches!(byte, b'\r' | b'\n'))
+    }
+
+    /// Returns to the start of the file, given all the `bytes` that have been read. A pipe cannot
+    /// seek.
+    pub fn rewind(&mut self, bytes: Vec<u8>) {
+        let rest = mem::replace(&mut self.reader, Box::new(io::empty()));
+        self.reader = Box::new(io::Cursor::new(bytes).chain(rest));
+        self.line.clear();
+        self.line_number = 0;
+        self.bytes_read = 0;
     }
 }
 

@@ -11,10 +11,10 @@ use std::io::{self, Read};
 use csv::{ByteRecord, StringRecord};
 use kvsim_core::types::prose::first_names;
 
+use super::delimiter;
 use super::input::{FileProblem, Input, Pair, Records, SAVE_AS_UTF_8, bad_line};
 use crate::command::escape;
-use crate::command::files::BYTE_ORDER_MARK;
-use crate::command::grammar::FileLayout;
+use crate::command::grammar::{FileFormat, FileLayout};
 use crate::command::numbers::plural;
 use crate::command::response::LoadReport;
 
@@ -58,23 +58,22 @@ struct RawRow {
 }
 
 impl TableReader {
-    /// Reads the first row at once, to detect the delimiter.
-    pub fn csv(input: Input, layout: &FileLayout) -> Result<TableReader, FileProblem> {
-        let mut source = LineSource::new(input);
-        let delimiter = source.detect_delimiter()?;
-        Ok(TableReader::new(source, delimiter, layout))
+    /// Reads the first rows at once, to detect the delimiter.
+    pub fn csv(mut input: Input, layout: &FileLayout) -> Result<TableReader, FileProblem> {
+        let delimiter = delimiter::choose(&mut input, layout.delimiter)?;
+        Ok(TableReader::new(input, delimiter.byte(), layout))
     }
 
     pub fn tsv(input: Input, layout: &FileLayout) -> TableReader {
-        TableReader::new(LineSource::new(input), b'\t', layout)
+        TableReader::new(input, b'\t', layout)
     }
 
-    fn new(source: LineSource, delimiter: u8, layout: &FileLayout) -> TableReader {
+    fn new(input: Input, delimiter: u8, layout: &FileLayout) -> TableReader {
         let rows = csv::ReaderBuilder::new()
             .delimiter(delimiter)
             .has_headers(false)
             .flexible(true)
-            .from_reader(source);
+            .from_reader(LineSource::new(input));
         TableReader { rows, delimiter, layout: layout.clone(), columns: None }
     }
 
@@ -122,7 +121,7 @@ impl Records for TableReader {
 
     fn describe(&self, report: &mut LoadReport) {
         let Some(columns) = &self.columns else { return };
-        if self.delimiter == b';' {
+        if self.delimiter == b';' && self.layout.delimiter.is_none() {
             report.notes.push("the columns are separated by semicolons".to_owned());
         }
 
@@ -154,8 +153,12 @@ impl Columns {
             return Err(FileProblem { problem: format!("line {line} has tabs"), remedy });
         }
         if first.len() < 2 && layout.value.is_none() {
-            let remedy =
-                "check the separator, or add `--value 1` if the file is only a list of keys";
+            let remedy = if layout.format == Some(FileFormat::Tsv) {
+                "check the delimiter, or add `--value 1` if the file is only a list of keys"
+            } else {
+                "name the delimiter, as in `--delimiter '|'`, or add `--value 1` if the file is \
+                 only a list of keys"
+            };
             return Err(FileProblem {
                 problem: format!("line {line} has only one column"),
                 remedy,
@@ -236,71 +239,25 @@ impl LineSource {
         LineSource { input, position: 0, row: None, problem: None }
     }
 
-    /// Returns the comma or semicolon that ends the first cell. The lines that were read for this
-    /// stay in `input.line`, so the parser still gets the first row.
-    fn detect_delimiter(&mut self) -> Result<u8, FileProblem> {
-        // Skip blank lines until a row begins. `input.line` is empty only at the end of the file.
-        self.next_line()?;
-        while self.row.is_none() && !self.input.line.is_empty() {
-            self.next_line()?;
-        }
-        let line = &self.input.line;
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
-
-        // Files meant for Excel may name their delimiter on a line that is not a row.
-        if let Some(&[delimiter @ (b',' | b';')]) = line.trim_ascii_end().strip_prefix(b"sep=") {
-            self.row = None;
-            self.input.line.clear();
-            return Ok(delimiter);
-        }
-
-        if line.starts_with(b"\"") {
-            self.delimiter_after_quoted_cell()
-        } else {
-            Ok(first_delimiter(line))
-        }
-    }
-
-    /// Returns the delimiter after a quoted first cell, which may contain both delimiters and span
-    /// lines. Returns a comma if the row has no other cell.
-    fn delimiter_after_quoted_cell(&mut self) -> Result<u8, FileProblem> {
-        let mut lines_read = Vec::new();
-        let mut in_quotes = false;
-        loop {
-            lines_read.extend_from_slice(&self.input.line);
-            for &byte in &self.input.line {
-                if byte == b'"' {
-                    in_quotes = !in_quotes;
-                } else if !in_quotes && b",;\n".contains(&byte) {
-                    // The parser has not seen any of these lines yet.
-                    self.input.line = lines_read;
-                    return Ok(if byte == b';' { b';' } else { b',' });
-                }
-            }
-            // This fails at the end of the file, because the quote is still open.
-            self.next_line()?;
-        }
-    }
-
     /// Reads the next line into `input.line`, and adds it to the current row or begins a new one.
     fn next_line(&mut self) -> Result<(), FileProblem> {
         self.position = 0;
         let has_line = self.input.advance()?;
-        let line = &mut self.input.line;
+        let text = self.input.text();
 
         if let Some(row) = &mut self.row {
             // A row continues on the next line only inside quotes.
             if !has_line || row.bytes.len() > self.input.max_line {
                 return Err(bad_line(row.first_line, "has a quote that is not closed"));
             }
-            row.bytes.extend_from_slice(line);
-        } else if !is_blank(line) {
-            self.row = Some(RawRow { first_line: self.input.line_number, bytes: line.clone() });
+            row.bytes.extend_from_slice(text);
+        } else if !self.input.is_blank() {
+            self.row = Some(RawRow { first_line: self.input.line_number, bytes: text.to_vec() });
         }
 
         // Without a line end, the parser could not tell that the last row is complete.
-        if has_line && !line.ends_with(b"\n") {
-            line.push(b'\n');
+        if has_line && !self.input.line.ends_with(b"\n") {
+            self.input.line.push(b'\n');
         }
         Ok(())
     }
@@ -321,34 +278,10 @@ impl Read for LineSource {
     }
 }
 
-/// Returns true for a line that the parser skips.
-fn is_blank(line: &[u8]) -> bool {
-    line.iter().all(|byte| matches!(byte, b'\r' | b'\n'))
-}
-
-/// Returns the first comma or semicolon of a line. Prefers one without a space after it, because
-/// Excel does not quote the comma in `Name, first name;Age`.
-fn first_delimiter(line: &[u8]) -> u8 {
-    let mut first_with_space = None;
-    for pair in line.windows(2) {
-        match *pair {
-            [delimiter @ (b',' | b';'), b' '] => {
-                first_with_space.get_or_insert(delimiter);
-            }
-            [delimiter @ (b',' | b';'), _] => return delimiter,
-            _ => {}
-        }
-    }
-    first_with_space.unwrap_or(b',')
-}
-
 /// Checks the parsed cells against the raw text, because a stray quote makes the parser silently
 /// merge rows.
 fn check_quotes(row: &StringRecord, raw: &str, line: u64) -> Result<(), FileProblem> {
     let mut rest = raw;
-    if line == 1 {
-        rest = rest.strip_prefix('\u{feff}').unwrap_or(rest);
-    }
 
     // Encode each cell again, and expect it at the start of the remaining text.
     for cell in row {

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, max_line, parse_line};
 use super::*;
 use crate::command::files::BYTE_ORDER_MARK;
+use crate::command::grammar::Delimiter;
 use crate::command::render::{TextStyle, text};
 use crate::command::units;
 
@@ -24,7 +25,10 @@ fn loaded_as(
     format: Option<FileFormat>,
     content: &[u8],
 ) -> (Cluster, Result<LoadReport, CommandError>) {
-    let layout = FileLayout { format, ..FileLayout::default() };
+    loaded_with(&FileLayout { format, ..FileLayout::default() }, content)
+}
+
+fn loaded_with(layout: &FileLayout, content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
     let mut cluster = cluster();
@@ -32,7 +36,7 @@ fn loaded_as(
         &mut cluster,
         file.path(),
         &files::open_input,
-        &layout,
+        layout,
         &RequestOptions::default(),
         &mut |_| {},
     );
@@ -85,8 +89,8 @@ proptest! {
     fn text_survives_every_format(
         format in prop::sample::select(FileFormat::ALL.to_vec()),
         keys in prop::collection::btree_map(
-            "[,\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
-            "[,\"\t\r\n \\\\{}1é\0]{0,5}",
+            "[,;\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
+            "[,;\"\t\r\n \\\\{}1é\0]{0,5}",
             0..5,
         ),
     ) {
@@ -287,13 +291,18 @@ fn csv_delimiter_is_detected() {
     let semicolons = [
         "\u{feff}item;price",
         "\r\nitem;price,net,EUR",
-        "item, name;price",
+        "\u{feff}\r\nitem;price",
+        "item, name;price\nmilk;2",
+        "item,name;price\n\nrice,red;\"1,\n2\"\nmilk;2",
+        "item;\"price, net\"",
+        "\"item\";price,net",
         "item; price",
         ";price",
         "\u{feff}\"a,\"\"b\"\",\nc\";price",
         "sep=;\r\na,b;price",
     ];
-    let commas = ["item,a;b;c", "\"a;b\",price", "27\" wide,price", "a, b; c", "sep=,\na;b,c"];
+    let commas =
+        ["item,a;b;c", "\"a;b\",price", "27\" wide,price", "a, b; c\nmilk,2", "sep=,\na;b,c"];
 
     for (headers, row, value) in
         [(&semicolons[..], "tea;3,50", "3,50"), (&commas[..], "tea,3;50", "3;50")]
@@ -301,10 +310,45 @@ fn csv_delimiter_is_detected() {
         for header in headers {
             let content = format!("{header}\r\n{row}");
             let (mut cluster, result) = loaded_as(Some(FileFormat::Csv), content.as_bytes());
-            assert_eq!(result.unwrap().keys, 1, "{header}");
+            assert_eq!(result.unwrap().bytes, content.len() as u64, "{header}");
             let found = read(&mut cluster, b"tea").value;
             assert_eq!(found.as_deref(), Some(value.as_bytes()), "{header}");
         }
+    }
+}
+
+#[test]
+fn ambiguous_delimiter_must_be_named() {
+    let late_difference = format!("a,b;c\n{}2,3\n", "1,2;3\n".repeat(20));
+    for content in [
+        "Name, Vorname; Alter\nMeier, Hans; 34\nMeier, Eva; 29\n",
+        "\u{feff}item;price,net\r\n\r\ntea;3,50",
+        "a,b;\"c\nd\"\n1,2;3\n",
+        "tea;3,50",
+        "a,b;c\nneither\n",
+        &late_difference,
+    ] {
+        let (cluster, result) = loaded_as(Some(FileFormat::Csv), content.as_bytes());
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("--delimiter"), "{content}: {error}");
+        assert_eq!(cluster.inspect().count(), 0, "{content}");
+    }
+}
+
+#[test]
+fn named_delimiter_is_used() {
+    for (delimiter, first_line, key) in [
+        (Some(Delimiter::Comma), "", "1"),
+        (Some(Delimiter::Semicolon), "", "1,2"),
+        (Some(Delimiter::Bar), "\u{feff}", "1,2;3"),
+        (None, "\u{feff}sep=|\r\n", "1,2;3"),
+        (Some(Delimiter::Semicolon), "sep=,\n", "1,2"),
+    ] {
+        let layout = FileLayout { format: Some(FileFormat::Csv), delimiter, ..Default::default() };
+        let content = format!("{first_line}a,b;c|d\n1,2;3|4\n");
+        let (mut cluster, result) = loaded_with(&layout, content.as_bytes());
+        assert_eq!(result.unwrap().keys, 1, "{content}");
+        assert!(read(&mut cluster, key.as_bytes()).value.is_some(), "{delimiter:?}: {content}");
     }
 }
 

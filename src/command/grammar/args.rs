@@ -118,7 +118,12 @@ impl Args {
             (None, Some(_)) => return Err(self.bad_flag(flag.name, "takes no value")),
             (Some(expected), Some(bytes)) => self.check(bytes.to_vec(), expected.kind)?,
             (Some(expected), None) => {
-                let word = rest.next().ok_or_else(|| self.bad_flag(flag.name, "needs a value"))?;
+                let problem = match expected.kind {
+                    // A bare semicolon has ended the statement.
+                    ArgKind::Delimiter => "needs a value in quotes, such as `';'`",
+                    _ => "needs a value",
+                };
+                let word = rest.next().ok_or_else(|| self.bad_flag(flag.name, problem))?;
                 self.check(word.bytes, expected.kind)?
             }
         };

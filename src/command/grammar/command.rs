@@ -87,11 +87,32 @@ impl FileFormat {
     }
 }
 
+kvsim_core::types::named_enum! {
+    /// The character between the cells of a CSV file.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Delimiter {
+        /// The delimiter of RFC 4180, which `dump` writes.
+        Comma = ",",
+        /// The delimiter of spreadsheets in languages with a decimal comma.
+        Semicolon = ";",
+        /// A vertical bar. It is never detected.
+        Bar = "|",
+    }
+}
+
+impl Delimiter {
+    pub(crate) fn byte(self) -> u8 {
+        self.name().as_bytes()[0]
+    }
+}
+
 /// The flags that tell `load` where a file has its keys and values.
 #[derive(Clone, Debug, Default)]
 pub struct FileLayout {
     /// `--as`
     pub format: Option<FileFormat>,
+    /// `--delimiter`
+    pub delimiter: Option<Delimiter>,
     /// `--key`
     pub key: Option<String>,
     /// `--value`

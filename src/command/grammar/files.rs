@@ -3,20 +3,27 @@
 use std::path::PathBuf;
 
 use super::args::Args;
-use super::command::{BulkCommand, Command, FileFormat, FileLayout};
+use super::command::{BulkCommand, Command, Delimiter, FileFormat, FileLayout};
 use crate::command::UsageError;
 
 pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
     let path = PathBuf::from(args.text()?);
     let layout = FileLayout {
         format: named_format(args),
+        delimiter: args.flag("--delimiter", |name| {
+            Delimiter::ALL.into_iter().find(|delimiter| delimiter.name() == name)
+        }),
         key: args.flag_text("--key"),
         value: args.flag_text("--value"),
         no_header: args.has("--no-header"),
     };
 
     // Reject the flags that this format would ignore. `None` is kvsim's native format.
-    let unsupported_flags: &[_] = match layout.format.or(FileFormat::from_path(&path)) {
+    let format = layout.format.or(FileFormat::from_path(&path));
+    if layout.delimiter.is_some() && format != Some(FileFormat::Csv) {
+        return Err(args.bad_flag("--delimiter", "needs `--as csv`"));
+    }
+    let unsupported_flags: &[_] = match format {
         None => &["--key", "--value", "--no-header"],
         Some(FileFormat::JsonLines) => &["--no-header"],
         Some(FileFormat::Csv | FileFormat::Tsv) => &[],

@@ -97,6 +97,12 @@ pub(super) const EVENT_KINDS_NAMED: &str = "\
 pub(super) const LOAD_FLAGS: &[Flag] = &[
     FILE_FORMAT,
     option(
+        "--delimiter",
+        required("CHAR", ArgKind::Delimiter),
+        "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: a comma or a semicolon, \
+         whichever fits the first rows)",
+    ),
+    option(
         "--key",
         COLUMN,
         "the column or JSON field with the key (default: the first column, or the field 'key')",

@@ -37,6 +37,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Weight | ArgKind::Exponent => "0.5",
         ArgKind::Size => "1KiB",
         ArgKind::FileFormat => "CSV",
+        ArgKind::Delimiter => "|",
         ArgKind::Workload => "YCSB-A",
         ArgKind::Level => "ALL",
         ArgKind::Mix => "90/10",
