@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::storage::disk::ReadFault;
+use crate::types::TokenRange;
 
 /// Long enough for gossip, an election and a restore.
 const SETTLED: Duration = Duration::from_secs(20);
@@ -102,19 +103,31 @@ fn restore_survives_second_power_loss() {
     assert_eq!(net.value(2, "apple").as_deref(), Some("1"));
 }
 
+/// The copy ends with a floor that covers both keys. If the new run accepted that floor, it would
+/// refuse the lost key as deleted.
 #[test]
 fn join_recopies_after_power_loss() {
     let mut net = Net::new(1, 8);
+    // The first page is synced with the donor's promises, so only a second one can be lost.
+    net.node(1).set_limits(Limits { page_keys: 1, ..Limits::DEFAULT });
     assert!(net.put(1, "apple", "1", Level::All));
+    assert!(net.put(1, "pear", "1", Level::All));
+    let store = net.node(1).replica().store();
+    let floor = store.peek(&Key::new("pear").unwrap()).unwrap().unwrap().version;
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], floor).unwrap();
+    let keys_on_joiner = |net: &mut Net| net.node(2).replica().store().stats().keys;
+
     net.start(2, Arc::new(Topology::empty(3, 16)), Some(1));
     let now = net.now();
     net.node(1).lead(&now, Change::Add(member(2)));
     net.await_request(2, is_sync);
     net.lose_power(2);
-    assert_eq!(net.value(2, "apple"), None, "the copy was not synced");
+    assert_eq!(keys_on_joiner(&mut net), 1, "the second page was not synced");
+
     net.advance(SETTLED);
     let ChangeOutcome::Complete(joined) = &net.ended[0] else { panic!("{:?}", net.ended) };
-    assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 2, "the key arrived once in each run");
+    assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 3, "the lost key arrived twice");
+    assert_eq!(keys_on_joiner(&mut net), 2);
 }
 
 /// Node 2 gets a tombstone from a repair, then loses it in a power loss. The others must not purge
@@ -298,6 +311,7 @@ fn detected_rollback_survives_a_crash() {
     let disk = net.back_up(2);
     net.start_on(2, disk);
     assert!(net.is_recovering(2));
+    assert!(!net.node(2).replica().store().has_lost_only_unsynced(), "taken for a power loss");
     assert!(net.node(2).agent().election().has_lost_vote());
 }
 
@@ -306,7 +320,12 @@ fn detected_rollback_survives_a_crash() {
 fn restart_is_not_mistaken_for_rollback() {
     let mut net = Net::new(3, 8);
     for round in 0..6 {
-        assert!(net.put(1, "apple", "1", Level::Quorum));
+        // An idle node restarts exactly at the mark that its peers know. A busy one loses more
+        // records in a power loss than it logs at startup.
+        let puts = if round < 2 { 0 } else { 5 };
+        for _ in 0..puts {
+            assert!(net.put(1, "apple", "1", Level::Quorum));
+        }
         if round % 2 == 0 {
             net.lose_power(2);
         } else {

@@ -123,41 +123,21 @@ fn partial_compaction_keeps_tombstone() {
 /// A new version replaces a tombstone that the running compaction is about to drop.
 #[test]
 fn put_over_tombstone_survives_compaction() {
-    let disk = MemoryDisk::new();
-    let (store, _) = open(&disk, 1 << 18);
+    let (store, _) = open(&MemoryDisk::new(), SEGMENT);
+    commit(&store, put(&store, 0, &tombstone(5)));
+    commit(&store, put(&store, 1, &tombstone(5)));
+    (1..4).for_each(|round| waste(&store, 1_000, 100 * round));
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
-    for number in 0..6_000 {
-        put(&store, number, &entry(60));
-    }
-    store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
 
-    for number in 0..6_000 {
-        put(&store, number, &entry(60));
-        put(&store, number, &tombstone(70));
-    }
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(80)).unwrap();
-    store.sync().unwrap();
+    // The first step scans the table, and decides to drop both tombstones.
+    store.maintain(Time(0)).unwrap();
+    assert!(store.is_compacting());
+    commit(&store, put(&store, 0, &entry(60)));
+    assert!(compact_all(&store) > 0);
 
-    let mut steps = 0;
-    let before = store.wal.segments();
-    while store.wal.segments()[0] == before[0] {
-        store.maintain(Time(0)).unwrap();
-        steps += 1;
-        for number in 0..3_000 {
-            put(&store, number, &entry(90 + steps));
-        }
-        store.sync().unwrap();
-    }
-
-    assert!(steps > 1, "nothing came between the question what lives and the end");
+    assert_eq!(get(&store, 0), Some(entry(60)));
+    assert_eq!(store.stats().tombstones, 0, "the other tombstone is dropped");
     assert_sound(&store);
-    assert_eq!(
-        (0..3_000)
-            .filter(|number| get(&store, *number).is_some_and(|entry| entry.value.is_some()))
-            .count(),
-        3_000
-    );
-    assert_eq!((get(&store, 5_999), store.stats().keys), (None, 3_000));
 }
 
 /// The compaction does not include the oldest segment. The discarded value may still be there.

@@ -1,7 +1,8 @@
 //! Tests for crashes and disk faults at every step of a compaction.
 
 use super::*;
-use crate::storage::disk::CrashEffect;
+use crate::storage::disk::{CrashEffect, SyncFault};
+use crate::storage::record::TRAILER_BYTES;
 
 const SEGMENT: u32 = 512;
 
@@ -93,33 +94,42 @@ fn compaction_survives_crash_at_every_step() {
     assert_eq!(compacted_whole, 3);
 }
 
+/// The disk runs full within each write of the compactions, or fails one of their fsyncs.
 #[test]
 fn disk_fault_during_compaction_loses_nothing() {
-    for step in 0..40 {
-        let memory = MemoryDisk::new();
-        let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
-        let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
-        write(&store);
-        let before = without_droppable(contents(&store));
-
-        if step % 2 == 0 {
-            faulty.set_room(Some(step * 40));
-        } else {
-            (0..step).for_each(|_| store.maintain(Time(0)).unwrap());
-            faulty.fail_syncs(crate::storage::disk::SyncFault::OnceThenLie);
+    // No write is shorter than a trailer.
+    for room in (0..).step_by(TRAILER_BYTES) {
+        if !compact_with_fault(&format!("room for {room} bytes"), |disk| disk.set_room(Some(room)))
+        {
+            assert!(room > u64::from(SEGMENT) / 2, "only {room} bytes: nothing was compacted");
+            break;
         }
-        for _ in 0..40 {
-            let _ = store.maintain(Time(0));
-        }
-
-        assert_eq!(
-            without_droppable(contents(&store)),
-            before,
-            "what was written can be read, failed or not"
-        );
-
-        let (again, _) = open(&memory.after_power_loss(), SEGMENT);
-        assert_eq!(without_droppable(contents(&again)), before, "step {step}");
-        assert_sound(&again);
     }
+
+    for good in 0.. {
+        let fail_sync = |disk: &FaultyDisk| disk.fail_syncs_after(good, SyncFault::OnceThenLie);
+        if !compact_with_fault(&format!("after {good} fsyncs"), fail_sync) {
+            assert!(good > 2, "only {good} fsyncs: nothing was compacted");
+            break;
+        }
+    }
+}
+
+/// Compacts a WAL on a disk with a fault, and checks its contents before and after a power loss.
+/// Returns `true` if the fault caused an error.
+fn compact_with_fault(context: &str, inject: impl Fn(&FaultyDisk)) -> bool {
+    let memory = MemoryDisk::new();
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
+    let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
+    write(&store);
+    let before = without_droppable(contents(&store));
+
+    inject(&faulty);
+    let failures = (0..40).filter(|_| store.maintain(Time(0)).is_err()).count();
+    assert_eq!(without_droppable(contents(&store)), before, "{context}");
+
+    let (again, _) = open(&memory.after_power_loss(), SEGMENT);
+    assert_eq!(without_droppable(contents(&again)), before, "{context}");
+    assert_sound(&again);
+    failures > 0
 }

@@ -108,19 +108,18 @@ fn truncated_log_keeps_complete_records() {
 #[test]
 fn truncated_closed_segment_is_refused() {
     let disk = written(40, 400, &[]);
+    let (wal, _, replayed) = open(&disk.after_kill(), one_segment()).unwrap();
 
-    for number in 0..3 {
+    for (number, info) in wal.segments()[..3].iter().enumerate() {
         let name = segment(&disk, number);
         let bytes = &disk.dump()[&name];
         for cut in 0..bytes.len() {
-            let error = error(&with_file(&disk, &name, &bytes[..cut]), one_segment());
             // A truncation at a record boundary shows up as missing records.
-            assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "cut at {cut}: {error}");
-            is_refused(
-                &format!("cut at {cut}"),
-                &with_file(&disk, &name, &bytes[..cut]),
-                error.code().name(),
-            );
+            let is_boundary = replayed
+                .iter()
+                .any(|(at, _)| at.segment == info.segment && at.offset == cut as u32);
+            let code = if is_boundary { "KV-E102" } else { "KV-E101" };
+            is_refused(&format!("cut at {cut}"), &with_file(&disk, &name, &bytes[..cut]), code);
         }
     }
 }
@@ -277,7 +276,8 @@ fn read_error_fails_open_without_changes() {
 #[test]
 fn large_records_replay_across_read_windows() {
     let disk = MemoryDisk::new();
-    let (wal, ..) = open(&disk, one_segment()).unwrap();
+    // The records share a segment, so that each large one begins in the middle of a window.
+    let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 8 << 20)).unwrap();
     let large = |number: u64| record::RecordBody::Topology {
         encoded: vec![number as u8; 700_000 + number as usize],
     };

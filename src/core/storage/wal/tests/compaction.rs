@@ -221,6 +221,9 @@ fn appends_continue_during_compaction() {
         }
     }
     wal.finish_compaction(compaction, &mut |_, _| {}).unwrap();
+    // The WAL still knows the segments that were begun meanwhile.
+    wal.scan(&mut |_, _| {}).unwrap();
+
     let (_, recovered, replayed) = open(&disk, small()).unwrap();
     assert_eq!(recovered.last_sequence, number);
     assert!(replayed.iter().is_sorted_by_key(|(_, record)| record.sequence));

@@ -374,14 +374,18 @@ fn stale_temp_files_are_removed() {
 
 #[test]
 fn unwritable_disk_fails_open() {
-    for (room, sync, code) in [
-        (Some(10), SyncFault::None, "KV-E120"),
-        (None, SyncFault::Always, "KV-E121"),
-        (None, SyncFault::OnceThenLie, "KV-E121"),
+    for (room, good_syncs, sync, code) in [
+        (Some(10), 0, SyncFault::None, "KV-E120"),
+        (None, 0, SyncFault::Always, "KV-E121"),
+        // A new WAL takes four fsyncs.
+        (None, 0, SyncFault::OnceThenLie, "KV-E121"),
+        (None, 1, SyncFault::OnceThenLie, "KV-E121"),
+        (None, 2, SyncFault::OnceThenLie, "KV-E121"),
+        (None, 3, SyncFault::OnceThenLie, "KV-E121"),
     ] {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         faulty.set_room(room);
-        faulty.fail_syncs(sync);
+        faulty.fail_syncs_after(good_syncs, sync);
         let error = open_on(faulty, one_segment()).map(|_| ()).unwrap_err();
         assert_eq!(error.code(), code, "{error}");
     }

@@ -113,9 +113,16 @@ fn gap_moves_later_segments_aside() {
     let disk = written(40, 400, &[]);
     let (missing, next) = (segment(&disk, 1), segment(&disk, 2));
     let disk = without_file(&disk, &missing);
+    let before = disk.dump();
     let (_, recovered, _) = open(&disk, recover_prefix()).unwrap();
     assert_eq!(recovered.records, first_of(&missing) - 1);
     assert_eq!(recovered.set_aside, Some(format!("{next}.damaged-1")));
+
+    let after = disk.dump();
+    for (name, bytes) in before.range(next..).filter(|(name, _)| name.ends_with(".wal")) {
+        assert_eq!(after.get(&format!("{name}.damaged-1")), Some(bytes), "{name}");
+        assert!(!after.contains_key(name), "{name} is still in the log");
+    }
 }
 
 /// The sequence numbers that the compacted segment covered are not reused.
@@ -164,9 +171,9 @@ fn repeated_damage_gets_numbered_copies() {
 #[test]
 #[ignore = "slow"]
 fn crash_keeps_data_and_loss_marker() {
-    let bad_header = {
-        let disk = durable(&written(18, 400, &[]));
-        let name = segment(&disk, 1);
+    let bad_header = |count, number| {
+        let disk = durable(&written(count, 400, &[]));
+        let name = segment(&disk, number);
         let mut bytes = disk.dump()[&name].clone();
         bytes[20] ^= 1;
         (with_file(&disk, &name, &bytes), first_of(&name) - 1)
@@ -183,7 +190,12 @@ fn crash_keeps_data_and_loss_marker() {
         (with_file(&durable(&disk), &name, cut), 2)
     };
 
-    for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header, cut_compaction] {
+    // Once the only segment is moved aside, nothing but the marker shows that there was a WAL.
+    let only_segment = bad_header(3, 0);
+
+    for (start, good) in
+        [damaged(18, 0), damaged(18, 1), bad_header(18, 1), only_segment, cut_compaction]
+    {
         let before = start.dump();
         let expected = all_bodies(good);
         let (mut refused, mut opened) = (0, 0);
