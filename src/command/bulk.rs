@@ -18,7 +18,8 @@ use kvsim_core::types::prose::list;
 use kvsim_core::types::{CacheMode, Duration, Level, Value};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
-    Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport,
+    Backend, Error, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned,
+    WriteReport,
 };
 
 use self::input::{FileProblem, Input, Pair, Records};
@@ -404,8 +405,8 @@ fn read_keys(
     Ok(())
 }
 
-/// Returns true if some range of the ring has too few replicas for a read without the `skipped`
-/// nodes, which are down. The scan could then silently miss acknowledged keys.
+/// Returns true if some range of the ring has a replica among the `skipped` nodes, which are down,
+/// and too few others for a read. The scan could then silently miss acknowledged keys.
 fn has_unreadable_range(
     backend: &mut impl Backend,
     skipped: &[String],
@@ -415,13 +416,24 @@ fn has_unreadable_range(
         return false;
     }
 
-    // Without the levels or the ring, assume the worst.
+    // Without the levels, the nodes or the ring, assume the worst.
     let Ok(administration) = backend.administration() else { return true };
     let level = options.level.unwrap_or(administration.default_levels().read);
     let Ok(inspection) = backend.inspection() else { return true };
+    let Ok(nodes) = inspection.node_reports() else { return true };
+
+    // The scan includes paused and recovering nodes, but they may lack keys, and answer no reads.
+    let mut unreadable = skipped.to_vec();
+    for node in nodes {
+        if matches!(node.state, NodeState::Paused | NodeState::Recovering) {
+            unreadable.push(node.id);
+        }
+    }
+
     inspection.ring_report().tokens.iter().any(|token| {
-        let live_replicas = token.replicas.iter().filter(|name| !skipped.contains(name)).count();
-        live_replicas < level.need(token.replicas.len())
+        let has_skipped_replica = token.replicas.iter().any(|name| skipped.contains(name));
+        let readable = token.replicas.iter().filter(|name| !unreadable.contains(name)).count();
+        has_skipped_replica && readable < level.need(token.replicas.len())
     })
 }
 
@@ -434,7 +446,7 @@ fn unreadable_range_hint(
 ) -> &'static str {
     let weakest = RequestOptions { level: Some(Level::One), ..options.clone() };
     if has_unreadable_range(backend, skipped, &weakest) {
-        "restart the nodes that are down, because some keys have no other replica"
+        "restart the nodes that are down, because some keys have no other readable replica"
     } else {
         "restart the nodes that are down, or add `--consistency one` and risk missing keys"
     }

@@ -2,6 +2,7 @@
 
 mod advance;
 mod anomalies;
+mod availability;
 mod balance;
 pub(crate) mod bank;
 mod benchmark;

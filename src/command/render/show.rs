@@ -75,7 +75,7 @@ fn availability(out: &mut TextWriter, counts: Availability) {
 
     if no_quorum > 0 {
         out.line(&format!("No quorum: {}", part(no_quorum)));
-        out.line(&format!("No running replica: {}", part(no_replica)));
+        out.line(&format!("No readable replica: {}", part(no_replica)));
     }
     if partial_quorum > 0 {
         out.line(&format!("A quorum only through some nodes: {}", part(partial_quorum)));

@@ -715,11 +715,11 @@ pub struct StatsReport {
 /// The keys that failures have made unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Availability {
-    /// All keys, including those whose replicas are all down.
+    /// All keys, including those that only nodes that are down hold.
     pub keys: u64,
-    /// The keys for which no node can reach a majority of replicas that serve.
+    /// The keys for which no node can reach a majority of replicas that serve reads and writes.
     pub no_quorum: u64,
-    /// The keys in `no_quorum` whose replicas are all down.
+    /// The keys in `no_quorum` whose replicas are all down, paused or recovering.
     pub no_replica: u64,
     /// The keys for which some coordinators reach a quorum, but a partition blocks others.
     pub partial_quorum: u64,

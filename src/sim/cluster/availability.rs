@@ -10,8 +10,8 @@ use crate::api::{Availability, NodeState};
 
 /// Counts the unavailable keys. Returns `None` if all nodes serve and there is no partition.
 ///
-/// `listed` has the keys that the running nodes store. A key whose replicas are all down may be
-/// missing from it, so such keys are taken from the acknowledged writes in `acks`.
+/// `listed` has the keys that the running nodes store. It lacks a key that only nodes that are down
+/// hold, so such keys are taken from the acknowledged writes in `acks`.
 pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<Availability> {
     let serving = world.hosts.ids_where(|id, _| {
         matches!(world.state(id), NodeState::Up | NodeState::Joining | NodeState::Leaving)
@@ -20,18 +20,21 @@ pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<
         return None;
     }
 
+    // A node coordinates requests even if its own replica refuses them.
+    let coordinators =
+        world.hosts.ids_where(|id, host| host.is_serving() && world.is_responsive(id));
     // A view is the sorted list of nodes that a coordinator can reach. Most have the same view.
     let mut views: BTreeSet<Vec<NodeId>> = BTreeSet::new();
-    for &coordinator in &serving {
+    for &coordinator in &coordinators {
         let reachable =
             serving.iter().filter(|node| !world.network.are_partitioned(coordinator, **node));
         views.insert(reachable.copied().collect());
     }
 
-    let no_replica = keys_without_replica(world, acks).count() as u64;
-    let mut counts =
-        Availability { keys: no_replica, no_quorum: no_replica, no_replica, partial_quorum: 0 };
-    for key in listed.iter().filter(|key| has_running_replica(world, key)) {
+    let is_readable =
+        |node: &NodeId| world.is_responsive(*node) && !world.hosts.is_recovering(*node);
+    let mut counts = Availability::default();
+    for key in listed.iter().chain(unlisted_keys(world, acks, listed)) {
         let replicas = world.topology.replicas(key.token()).as_slice();
         let has_quorum = |view: &Vec<NodeId>| {
             let reached = replicas.iter().filter(|node| view.binary_search(node).is_ok());
@@ -43,8 +46,24 @@ pub(super) fn count(world: &World, acks: &AckHistory, listed: &[Key]) -> Option<
         } else if !views.iter().all(has_quorum) {
             counts.partial_quorum += 1;
         }
+        if !replicas.iter().any(is_readable) {
+            counts.no_replica += 1;
+        }
     }
     Some(counts)
+}
+
+/// Returns the acknowledged keys that are not `listed`, and that a replica which is down may hold.
+fn unlisted_keys<'a>(
+    world: &'a World,
+    acks: &'a AckHistory,
+    listed: &'a [Key],
+) -> impl Iterator<Item = &'a Key> {
+    let listed: BTreeSet<&Key> = listed.iter().collect();
+    acknowledged_keys(world, acks).filter(move |key| {
+        let replicas = world.topology.replicas(key.token()).as_slice();
+        replicas.iter().any(|node| world.hosts.is_down(*node)) && !listed.contains(key)
+    })
 }
 
 /// Returns the acknowledged keys whose replicas are all down.
@@ -52,8 +71,11 @@ pub(super) fn keys_without_replica<'a>(
     world: &'a World,
     acks: &'a AckHistory,
 ) -> impl Iterator<Item = &'a Key> {
-    let keys = acks.live(world.now).map(|(key, _)| key);
-    keys.filter(|key| !key.is_hidden() && !has_running_replica(world, key))
+    acknowledged_keys(world, acks).filter(|key| !has_running_replica(world, key))
+}
+
+fn acknowledged_keys<'a>(world: &World, acks: &'a AckHistory) -> impl Iterator<Item = &'a Key> {
+    acks.live(world.now).map(|(key, _)| key).filter(|key| !key.is_hidden())
 }
 
 fn has_running_replica(world: &World, key: &Key) -> bool {

@@ -183,31 +183,6 @@ fn cluster_without_zones_refuses_a_zone() {
     assert_eq!(replies[0]["nodes"][0]["state"], "up");
 }
 
-/// The counts must agree with what requests experience.
-#[test]
-fn show_counts_the_keys_that_reads_cannot_get() {
-    let reads = |level: &str| -> String {
-        (1..=100).map(|key| format!("get key{key} --consistency {level}; ")).collect()
-    };
-
-    for zones in ["1", "2", "3"] {
-        let failure = "fill 100; kill node1; kill node2; kill node3; show";
-        let flags = ["--nodes", "6", "--zones", zones];
-        let [no_quorum, no_replica] = ["quorum", "one"].map(|level| {
-            let (replies, _) = json(&format!("{failure}; {}", reads(level)), &flags);
-            100 - replies.iter().filter(|reply| reply["command"] == "get").count()
-        });
-        assert!(no_quorum > no_replica);
-        assert!(no_replica > 0);
-        assert_eq!(
-            json(failure, &flags).0[4]["availability"],
-            json!({
-                "keys": 100, "no_quorum": no_quorum, "no_replica": no_replica, "partial_quorum": 0,
-            })
-        );
-    }
-}
-
 #[test]
 fn leader_warns_of_the_zones_that_it_cannot_lose() {
     for (layout, warning) in
