@@ -370,7 +370,7 @@ enum CliCommand {
         #[command(flatten)]
         hedge: HedgeFlag,
     },
-    /// Connect the prompt to running nodes
+    /// Connect the prompt to running nodes, and form a cluster of the new ones
     Client {
         #[command(flatten)]
         flags: live::ClientFlags,

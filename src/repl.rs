@@ -70,7 +70,7 @@ use self::lines::Script;
 pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
 use self::progress::NoProgress;
-pub(crate) use self::real::{remove_prefix, run_connected, run_engines};
+pub(crate) use self::real::{remove_prefix, run_client, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
 use self::save::SaveTarget;

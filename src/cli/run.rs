@@ -14,7 +14,6 @@ use crate::benchmark;
 use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
 use crate::command::{CommandError, escape, paths};
-use crate::engine::EngineUrl;
 use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
@@ -87,9 +86,8 @@ fn run_subcommand(
             SessionStatus::Done
         }
         CliCommand::Client { flags, .. } => {
-            let url = EngineUrl::from_peers(&flags.peers);
             let input = commands_or_stdin(flags.commands);
-            repl::run_connected(&url, &shared.engine_settings(), &options(input))?
+            repl::run_client(flags.peers, &shared.engine_settings(), &options(input))?
         }
         CliCommand::Balance { nodes, vnodes, replicas, .. } => {
             repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?

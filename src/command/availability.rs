@@ -29,19 +29,13 @@ impl RealCluster {
             return error;
         }
 
-        let mut hint = self.alternative(parsed.spec);
         let message = match self {
-            // Nodes refuse a transaction only if they do not form a cluster.
-            RealCluster::Nodes if parsed.spec.need == Need::Transactions => {
-                hint = Some("form a cluster with `--join` (see `kvsim guide nodes`)");
-                "a transaction is not available on independent nodes".to_owned()
-            }
             RealCluster::Nodes => format!("`{}` is not available on live nodes", parsed.spec.name),
             RealCluster::Engine(engine) => {
                 format!("{} is not available on {engine}", refused_form(parsed))
             }
         };
-        match hint {
+        match self.alternative(parsed.spec) {
             Some(hint) => Diagnostic::new(ErrorCode::Unsupported, message).hint(hint).into(),
             None => error,
         }

@@ -6,15 +6,16 @@ use std::{env, io};
 
 use kvsim_core::types::{Duration, Key, Level, Levels};
 use kvsim_sim::api::{
-    Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned,
+    ClusterSettings, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
+    Scanned,
 };
 use serde::de::DeserializeOwned;
 
 use super::adapter::{
-    Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group,
-    refused,
+    Access, BatchResults, Client, Endpoint, Engine, Launch, NodeView, Request, Retry, Site,
+    one_group, refused,
 };
-use crate::engine::live::messages::{MembersPage, StatusPage};
+use crate::engine::live::messages::{Decision, MembersPage, StatusPage};
 use crate::engine::live::{
     ClientSettings, LiveClient, MAX_BATCH, NodeAddr, NodeRequest, RoutingTable, sender_name,
 };
@@ -67,6 +68,14 @@ impl Engine for Kvsim {
         "reinstall kvsim, because its executable is missing"
     }
 
+    /// A founder without other nodes gets no `--join` that would decide for it.
+    fn form(&self, nodes: &[Site], _replicas: usize, retry: &Retry) -> Result<(), Error> {
+        let Endpoint { name, address, .. } = nodes[0].endpoint();
+        let founder = NodeAddr { name, address, identity: None };
+        let client = client_of_started_nodes(ClusterSettings::default().timeout);
+        retry.until(|| client.decide(&founder, &Decision::Found))
+    }
+
     fn marks(&self, node: &Site) -> Vec<String> {
         vec![sender_name(&node.endpoint().address)]
     }
@@ -117,7 +126,7 @@ impl Client for LiveClient {
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let status: StatusPage = page(self, node, "/status")?;
-        let ring = ring(self, node)?;
+        let ring = if status.is_undecided() { RoutingTable::empty() } else { ring(self, node)? };
         let endpoint = |node: NodeAddr| Endpoint::named(&node.name, &node.address);
         let members: Vec<Endpoint> = ring.nodes().into_iter().map(endpoint).collect();
         let gossip: MembersPage = page(self, node, "/members")?;

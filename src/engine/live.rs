@@ -12,8 +12,7 @@
 //! [`Ring`](kvsim_core::ring::Ring). It discovers new nodes by refreshing the ring every second
 //! while in use, and whenever a response contradicts it.
 //!
-//! If the peers are independent nodes, the client builds the ring from their list. Each key then
-//! has one copy, and only its owner is asked. [`discovery`] tells the two cases apart.
+//! Before the first request, [`discovery`] finds the cluster of the peers, or forms one.
 //!
 //! # Caveats
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes
@@ -21,8 +20,8 @@
 //! - A node counts as unresponsive after 1.25 times `--timeout`. A healthy node replies within that
 //!   timeout.
 //!
-//! Tests: `live/tests.rs` against fake nodes, `tests/integration/processes/client.rs` against real
-//! processes.
+//! Tests: `live/tests.rs` against fake nodes; `client.rs` and `formation.rs` in
+//! `tests/integration/processes` against real processes.
 
 mod admin;
 mod backend;
@@ -46,6 +45,7 @@ use std::sync::atomic::AtomicBool;
 
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::discovery::{FOUNDER, UndecidedPeers};
 pub(crate) use self::flags::{ClientFlags, parse_peer};
 use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{
@@ -58,7 +58,7 @@ pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{Duration, Time};
-use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
+use kvsim_sim::api::Error;
 
 /// A node's name, address and expected identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,6 +69,13 @@ pub(crate) struct NodeAddr {
     pub address: String,
     /// The node expected at that address; `None` accepts any.
     pub identity: Option<Identity>,
+}
+
+impl NodeAddr {
+    fn port(&self) -> u16 {
+        let port = self.address.rsplit(':').next().and_then(|port| port.parse().ok());
+        port.expect("addresses are validated when they are parsed")
+    }
 }
 
 impl fmt::Display for NodeAddr {
@@ -112,11 +119,9 @@ pub(crate) struct LiveClient {
 }
 
 impl LiveClient {
-    /// Creates a client without contacting any node. The peers stand in for the ring until it is
-    /// fetched.
+    /// Creates a client without contacting any node, so it has no ring yet.
     pub(crate) fn new(config: ClientSettings) -> LiveClient {
-        let routing = Arc::new(RoutingTable::from_peers(&config.peers));
-        LiveClient::with_routing(config, routing)
+        LiveClient::with_routing(config, Arc::new(RoutingTable::empty()))
     }
 
     /// Returns another client with its own connections. It ignores Ctrl-C.
@@ -186,17 +191,6 @@ impl LiveClient {
         self.routing.names()
     }
 
-    /// Returns true if the client shards the keys over independent nodes.
-    pub(crate) fn is_sharded(&self) -> bool {
-        self.routing.is_sharded()
-    }
-
-    /// Returns commands for a new user to try.
-    pub(crate) fn suggestions(&self) -> String {
-        let overview = if self.routing.is_sharded() { "nodes" } else { "members" };
-        format!("Try `put apple red`, `get apple` or `{overview}`. Type `help` for the commands.")
-    }
-
     /// Takes the user-facing notes collected since the last call.
     pub(crate) fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
@@ -218,12 +212,9 @@ impl LiveClient {
         // A node in an older term may still name a leader that has been replaced.
         let newest =
             pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
-        let leadership = if self.routing.is_sharded() {
-            "sharded by the client".to_owned()
-        } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
-            format!("leader {leader}")
-        } else {
-            "no leader".to_owned()
+        let leadership = match newest.and_then(|status| status.leader.as_ref()) {
+            Some(leader) => format!("leader {leader}"),
+            None => "no leader".to_owned(),
         };
         let listing = first_names(&reached, MAX_LISTED);
         Ok(format!("Connected to {nodes}: {listing} ({replicas}, {leadership})."))
@@ -231,7 +222,7 @@ impl LiveClient {
 
     /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
     pub(crate) fn refresh(&mut self) {
-        if self.routing.is_sharded() || self.http.now() < self.refresh_at {
+        if self.http.now() < self.refresh_at {
             return;
         }
 
@@ -316,18 +307,6 @@ impl LiveClient {
     /// Returns the advice to start the nodes again. `pronoun` is `it` or `them`.
     fn start_again(&self, pronoun: &str) -> String {
         format!("start {pronoun} again with `{}`", self.config.restart_command)
-    }
-
-    /// Rejects `what` on independent nodes, which share no leader and no gossip.
-    pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
-        if self.routing.is_sharded() {
-            let hint = format!("to form a cluster, {}", self.join_advice());
-            let message = format!("{what} is not available on independent nodes");
-            return Err(Error::External(
-                Diagnostic::new(ErrorCode::Unsupported, message).hint(hint),
-            ));
-        }
-        Ok(())
     }
 
     /// Returns the node called `name`, or all nodes if it is `None`.

@@ -75,24 +75,19 @@ impl EngineUrl {
         })
     }
 
-    /// Returns the URL of kvsim's own nodes.
-    pub(crate) fn from_peers(peers: &[NodeAddr]) -> EngineUrl {
-        let addresses = peers.iter().map(|peer| peer.address.clone()).collect();
-        EngineUrl {
+    /// Parses the addresses of kvsim's own nodes.
+    fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
+        let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
+        let peers =
+            peers.map_err(|_| "expected `kvsim://HOST:PORT` or `kvsim://HOST:PORT,HOST:PORT`")?;
+        Ok(EngineUrl {
             kind: EngineKind::Kvsim,
-            addresses,
+            addresses: peers.into_iter().map(|peer| peer.address).collect(),
             uses_tls: false,
             database: 0,
             user: None,
             password: None,
-        }
-    }
-
-    fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
-        let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
-        Ok(EngineUrl::from_peers(
-            &peers.map_err(|_| "expected `kvsim://HOST:PORT` or `kvsim://HOST:PORT,HOST:PORT`")?,
-        ))
+        })
     }
 
     /// Returns true if kvsim is a guest there. On its own nodes it is the operator.

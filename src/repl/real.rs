@@ -13,10 +13,25 @@ use super::lines::Script;
 use super::save::SaveTarget;
 use super::script::{self, Batch};
 use super::session::Session;
+use super::spinner::Spinner;
 use super::{CtrlC, Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open};
 use crate::command::CommandError;
+use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
+
+/// Runs `kvsim client`: a session on the cluster of `peers`, which it forms if necessary.
+pub(crate) fn run_client(
+    peers: Vec<NodeAddr>,
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ReplError> {
+    let form_cluster = || {
+        let _spinner = Spinner::start("waiting for the nodes");
+        Ok(EngineCluster::connect_as_operator(peers, UndecidedPeers::Join, settings)?)
+    };
+    open_session(options, options.printer(), form_cluster)?.run(options)
+}
 
 /// Runs a session on an external cluster.
 pub(crate) fn run_connected(
@@ -176,7 +191,7 @@ fn open_session(
     let is_operator = cluster.is_operator();
     let (opening, notes, suggestions) = match cluster.own_nodes() {
         Some(nodes) if is_operator => {
-            (vec![nodes.opening()?], nodes.take_notes(), nodes.suggestions())
+            (vec![nodes.opening()?], nodes.take_notes(), NODE_SUGGESTIONS.to_owned())
         }
         _ => (
             engine::opening(&mut cluster),
@@ -203,5 +218,7 @@ fn suggestions(cluster: &EngineCluster) -> String {
     format!("Try `{commands}`.\nFor more, run `kvsim guide engines` in your shell.")
 }
 
+const NODE_SUGGESTIONS: &str =
+    "Try `put apple red`, `get apple` or `members`. Type `help` for the commands.";
 /// Covers the maximum clients and nodes, at three descriptors per proxied connection.
 const WANTED_DESCRIPTORS: usize = 8_192;

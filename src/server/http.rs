@@ -18,6 +18,8 @@
 //! - `POST /repair`: 200 with a JSON report; 503 with the report and an error, if the repair has
 //!   left nodes out.
 //! - `POST /clear`: 200 with JSON.
+//! - `POST /init`: 204 once the node is in a cluster. The body tells an undecided node to found or
+//!   join one.
 //! - `POST /peer/frames`, `POST /peer/join`: 204 and 200. Only for *peers*, the other nodes.
 //!
 //! The key is everything after `/kv/`, including slashes, with `%XX` for any byte. Errors have the
@@ -25,8 +27,8 @@
 //! is malformed or too long, hyper responds with a bare 400 or 431. It also sends 431, not 413, if
 //! `Content-Length` is one of the two largest 64-bit numbers, which it reserves.
 //!
-//! A node identifies itself in the `kvsim-cluster` and `kvsim-node` response headers. A request
-//! addressed to another node gets 421.
+//! A node that is in a cluster identifies itself in the `kvsim-cluster` and `kvsim-node` response
+//! headers. A request addressed to another node gets 421.
 //!
 //! # Limits
 //!
@@ -72,7 +74,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{HeaderName, HeaderValue};
 use kvsim_core::protocol::wire::MAX_CONTENT_BYTES;
 use kvsim_core::types::DEFAULT_MAX_VALUE;
 use tokio::net::TcpListener;
@@ -81,8 +82,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use self::counters::HttpCounters;
 use super::limits::{ByteBudget, descriptors_for_connections};
-use super::service::Service;
-use crate::engine::live::Identity;
+use super::service::{Phase, Service};
 
 /// Resource limits and timeouts for clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,10 +151,8 @@ impl HttpLimits {
 #[derive(Clone, Debug)]
 pub struct HttpServer {
     router: Router,
-    /// The node's identity; `None` for `kvsim ui`.
-    identity: Option<Identity>,
-    /// The headers that name the node in its responses.
-    identity_headers: Vec<(HeaderName, HeaderValue)>,
+    /// The node's phase, which has its identity; `None` for `kvsim ui`.
+    node: Option<watch::Receiver<Phase>>,
     limits: HttpLimits,
     counters: Arc<HttpCounters>,
     client_memory: ByteBudget,
@@ -166,8 +164,7 @@ impl HttpServer {
     fn with_router(router: Router, limits: HttpLimits, counters: Arc<HttpCounters>) -> HttpServer {
         HttpServer {
             router,
-            identity: None,
-            identity_headers: Vec::new(),
+            node: None,
             limits,
             counters,
             client_memory: ByteBudget::new(limits.memory),
@@ -177,9 +174,7 @@ impl HttpServer {
 
     /// Returns a server for a node.
     pub fn for_node<S: Service>(node: S, limits: HttpLimits) -> HttpServer {
-        let identity = node.identity();
-        let server = routes::server(node, limits);
-        HttpServer { identity: Some(identity), identity_headers: identity.headers(), ..server }
+        HttpServer { node: Some(node.phase()), ..routes::server(node, limits) }
     }
 
     /// Serves until `stop` resolves. Then it waits for running requests, for at most
@@ -224,7 +219,7 @@ impl HttpServer {
             }
 
             // The client limit is reached, but on a node this connection may be from a peer.
-            let is_node = self.identity.is_some();
+            let is_node = self.node.is_some();
             if is_node && reserve.try_make_room(self.limits.peer_connections).await {
                 reserve.spawn(|is_peer| {
                     connection::serve(self.clone(), stream, Some(is_peer), is_stopping.clone())

@@ -8,6 +8,20 @@
 //! Clients and peers reach it over HTTP. Outgoing messages are [`wire`](kvsim_core::protocol::wire)
 //! frames, sent best-effort over one persistent connection per peer.
 //!
+//! # A new node
+//! Without a data directory and without `--join`, a node is *undecided*: it writes nothing, and
+//! looks empty. A write or another node's `--join` makes it found a cluster, and `kvsim client`
+//! tells it to found or join one. The main thread takes these [decisions](Decision) one at a time,
+//! and the first that succeeds is final: a node never changes its cluster.
+//!
+//! ```text
+//!           +--> Undecided --founds--------+
+//!           |      |    ^                  v
+//! Starting -+      v    | refused       Running
+//!           +-->  Joining --gets an ID-->  ^
+//!           +--has a member's directory----+
+//! ```
+//!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
 //! - All clocks are this machine's.
@@ -17,6 +31,7 @@
 
 mod address_book;
 mod data_dir;
+mod empty_node;
 mod error;
 mod event_loop;
 mod handle;
@@ -28,22 +43,27 @@ mod rpc;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::Duration;
 
 use log::{info, warn};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
 
 pub use self::error::NodeError;
 use kvsim_core::types::check_name;
-use kvsim_sim::api::ClusterSettings;
+use kvsim_sim::api::{ClusterSettings, Error};
 
-use self::event_loop::{NodeExit, NodeLoop};
+use self::data_dir::NodeDir;
+use self::empty_node::EmptyNode;
+use self::event_loop::{NodeExit, NodeInput, NodeLoop, QueuedDecision};
 use self::handle::NodeHandle;
+use self::joining::{Identified, Startup};
 use super::catch_termination;
 use super::http::{HttpLimits, HttpServer};
+use super::service::Phase;
+use crate::engine::live::messages::Decision;
 use crate::engine::live::{is_node_address, parse_peer};
 
 /// The flags of `kvsim node` itself.
@@ -57,7 +77,7 @@ pub struct NodeFlags {
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub id: Option<String>,
 
-    /// A node of the cluster to join. Without it, a new directory starts a new cluster
+    /// A node of the cluster to join. Without it, a new node waits for `kvsim client` or a write
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     pub join: Option<String>,
 
@@ -88,9 +108,9 @@ pub struct NodeSettings {
     pub flags: NodeFlags,
     /// The data directory; `None` keeps the data in memory.
     pub data_dir: Option<PathBuf>,
-    /// `--replicas`, if it was given. The data directory must agree with it.
+    /// `--replicas`, if it was given. The data directory and the cluster must agree with it.
     pub replicas: Option<u8>,
-    /// `--vnodes`, if it was given. The data directory must agree with it.
+    /// `--vnodes`, if it was given. The data directory and the cluster must agree with it.
     pub vnodes: Option<u16>,
     /// The WAL, cache and request settings. The ring settings apply only to a new cluster.
     pub config: ClusterSettings,
@@ -113,15 +133,6 @@ impl NodeSettings {
     }
 }
 
-/// The state that the signal handler shares with the main thread.
-#[derive(Default)]
-struct ProcessState {
-    /// False during startup, when a signal ends the process at once.
-    is_serving: AtomicBool,
-    /// Set by a signal after startup. `serve` then stops the event loop gracefully.
-    must_stop: AtomicBool,
-}
-
 /// Runs a node until it receives a termination signal or leaves the ring.
 ///
 /// A signal during startup exits immediately, because no operation is running yet.
@@ -132,34 +143,170 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let _flush = logger::start(port).map_err(port_error)?;
     info!("starting kvsim {} with its data in {}", env!("CARGO_PKG_VERSION"), settings.location());
 
+    let local_address = format!("127.0.0.1:{port}");
+    let address = settings.flags.advertise.clone().unwrap_or_else(|| local_address.clone());
+    // A node that joins through itself would wait for its own answer.
+    if let Some(join) = &settings.flags.join
+        && [&local_address, &address].contains(&join)
+    {
+        return Err(NodeError::OwnAddress { address: join.clone() });
+    }
+
+    let (handle, inputs) = NodeHandle::new(EmptyNode::new(settings, &address));
     let runtime =
         Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(port_error)?;
     let termination = runtime.block_on(async { catch_termination() }).map_err(port_error)?;
-    let state = Arc::new(ProcessState::default());
-    runtime.spawn(stop_on_signal(termination, Arc::clone(&state)));
+    runtime.spawn(stop_on_signal(termination, handle.clone()));
 
-    let mut rejoins = false;
+    let listener = runtime.block_on(async { listen(port) }).map_err(port_error)?;
+    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() };
+    let server = HttpServer::for_node(handle.clone(), limits.within_system());
+    let mut phase = handle.phase.subscribe();
+    let (stop_server, stopped) = oneshot::channel::<()>();
+    let serving = runtime.spawn(async move {
+        _ = phase.wait_for(|phase| *phase != Phase::Starting).await;
+        // Scripts wait for this line, so it does not depend on `RUST_LOG`.
+        let _ = writeln!(io::stdout(), "listening on http://{local_address}");
+        server.serve(listener, async { _ = stopped.await }).await
+    });
+
+    // Serve HTTP until the event loop ends, because its last operations still need messages from
+    // the peers.
+    let exit = run_event_loop(settings, &address, &handle, inputs);
+    drop(stop_server);
+    if *handle.phase.borrow() != Phase::Starting {
+        // This sends the last responses, which may report the error that has ended the node.
+        _ = runtime.block_on(serving);
+    }
+    log_exit(exit?, settings);
+    Ok(())
+}
+
+/// Binds the port. Must be called within a tokio runtime.
+fn listen(port: u16) -> io::Result<tokio::net::TcpListener> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    listener.set_nonblocking(true)?;
+    tokio::net::TcpListener::from_std(listener)
+}
+
+/// Starts the node, and runs it until it exits. Starts it again if the cluster aborts its join.
+fn run_event_loop(
+    settings: &NodeSettings,
+    address: &str,
+    handle: &NodeHandle,
+    inputs: Receiver<NodeInput>,
+) -> Result<NodeExit, NodeError> {
+    let mut startup = Startup { settings, address, phase: &handle.phase, rejoins: false };
+    let join = settings.flags.join.clone();
+    let mut decision = join.map(|contact| Decision::Join { contact, cluster: None });
+
     loop {
-        let exit = serve(settings, &runtime, &state, rejoins)?;
-        if exit != NodeExit::JoinAborted {
-            log_exit(exit, settings);
-            return Ok(());
+        let event_loop = match (startup.open_existing()?, &decision) {
+            (Some(identified), _) => start(&startup, identified)?,
+            (None, Some(decision)) => start(&startup, startup.create(decision)?)?,
+            (None, None) => {
+                let (event_loop, made) = await_decision(&startup, &inputs)?;
+                // A node in memory has no other record of its cluster.
+                decision = Some(made);
+                event_loop
+            }
+        };
+
+        // Ask the `--join` node for the peers' addresses in the background, because it may be down
+        // now.
+        if let Some(contact) = settings.flags.join.clone() {
+            let cluster = event_loop.identity().cluster;
+            let node = handle.clone();
+            thread::Builder::new()
+                .spawn(move || joining::poll_contact(&contact, cluster, &node))
+                .map_err(|error| NodeError::Port(settings.flags.port, error))?;
         }
-        state.is_serving.store(false, Ordering::SeqCst);
+
+        let exit = event_loop.run(&inputs)?;
+        if exit != NodeExit::JoinAborted {
+            return Ok(exit);
+        }
         warn!("retrying the join, because a node did not respond in time");
-        rejoins = true;
+        startup.phase.send_replace(Phase::Joining);
+        startup.rejoins = true;
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "only trying again shows that a node is back"
+        )]
+        thread::sleep(REJOIN_DELAY);
     }
 }
 
-/// Waits for a signal, then asks the node to stop. Exits the process if the node is still starting.
-async fn stop_on_signal(signal: impl Future<Output = ()>, state: Arc<ProcessState>) {
-    signal.await;
-    if !state.is_serving.load(Ordering::SeqCst) {
-        info!("stopped during startup");
-        log::logger().flush();
-        std::process::exit(INTERRUPTED_EXIT_CODE);
+/// Stays undecided until a decision succeeds. Returns the started node, and that decision.
+///
+/// # Errors
+/// A decision has failed after it created the data directory, which binds the node to a cluster.
+fn await_decision(
+    startup: &Startup,
+    inputs: &Receiver<NodeInput>,
+) -> Result<(NodeLoop, Decision), NodeError> {
+    info!("waiting for `kvsim client` or a write, because this node is not in a cluster yet");
+    startup.phase.send_replace(Phase::Undecided);
+
+    loop {
+        let input = inputs.recv().expect("the HTTP server keeps the queue open");
+        // Other inputs are queued only for a running node.
+        let NodeInput::Decide(QueuedDecision { decision, client, reply }) = input else { continue };
+        // A client that has given up may since have chosen another cluster.
+        if let Err(error) = client.check_open() {
+            _ = reply.send(Err(error));
+            continue;
+        }
+
+        match startup.create(&decision).and_then(|identified| start(startup, identified)) {
+            Ok(event_loop) => {
+                _ = reply.send(Ok(()));
+                return Ok((event_loop, decision));
+            }
+            Err(error) => {
+                let response = Err(Error::External(error.diagnostic()));
+                if NodeDir::exists(startup.settings).is_ok_and(|exists| exists) {
+                    _ = reply.send(response);
+                    return Err(error);
+                }
+                warn!("still not in a cluster: {error}");
+                startup.phase.send_replace(Phase::Undecided);
+                _ = reply.send(response);
+            }
+        }
     }
-    state.must_stop.store(true, Ordering::SeqCst);
+}
+
+/// Opens the node, and tells the HTTP server to pass requests on to it.
+fn start(startup: &Startup, (dir, id): Identified) -> Result<NodeLoop, NodeError> {
+    let directory_notes = dir.directory.finish_recovery();
+    for note in dir.recovery_note.iter().chain(&directory_notes) {
+        warn!("{note}");
+    }
+    let event_loop = NodeLoop::open(dir, id, startup.address)?;
+    startup.phase.send_replace(Phase::Running(event_loop.identity()));
+    Ok(event_loop)
+}
+
+/// Waits for a signal, then asks the node to stop. Exits the process if no node is running.
+async fn stop_on_signal(signal: impl Future<Output = ()>, handle: NodeHandle) {
+    signal.await;
+    let mut phases = handle.phase.subscribe();
+    let (message, exit_code) = loop {
+        let phase = *phases.borrow_and_update();
+        match phase {
+            Phase::Running(_) => tokio::task::block_in_place(|| handle.stop()),
+            Phase::Undecided => break ("the node has stopped", 0),
+            Phase::Starting | Phase::Joining => {
+                break ("stopped during startup", INTERRUPTED_EXIT_CODE);
+            }
+        }
+        // The event loop may have ended already, in order to retry an aborted join.
+        _ = phases.changed().await;
+    };
+    info!("{message}");
+    log::logger().flush();
+    std::process::exit(exit_code);
 }
 
 /// Logs why the node exits, and what has become of its data.
@@ -179,87 +326,11 @@ fn log_exit(exit: NodeExit, settings: &NodeSettings) {
     }
 }
 
-/// Starts the node and serves until it exits. A node `rejoins` after the cluster has aborted its
-/// join, and then ignores the ID in its WAL.
-fn serve(
-    settings: &NodeSettings,
-    runtime: &Runtime,
-    state: &ProcessState,
-    rejoins: bool,
-) -> Result<NodeExit, NodeError> {
-    let port = settings.flags.port;
-    let port_error = |error: io::Error| NodeError::Port(port, error);
-
-    // A node that joins through itself would wait for its own answer.
-    if let Some(join) = &settings.flags.join
-        && (join.ends_with(&format!(":{port}")) || settings.flags.advertise.as_ref() == Some(join))
-    {
-        return Err(NodeError::OwnAddress { address: join.clone() });
-    }
-
-    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }
-        .within_system();
-    // The port is bound before the join, because the other nodes connect to it as soon as the join
-    // begins.
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(port_error)?;
-    let local_address = listener.local_addr().map_err(port_error)?.to_string();
-    let address = settings.flags.advertise.clone().unwrap_or_else(|| local_address.clone());
-
-    // Open the data directory, and join the cluster if necessary.
-    let (dir, id) = joining::find_identity(settings, &address, rejoins)?;
-    let directory_notes = dir.directory.finish_recovery();
-    for note in dir.recovery_note.iter().chain(&directory_notes) {
-        warn!("{note}");
-    }
-
-    // Start the event loop on its own thread.
-    let (event_loop, inputs) = NodeLoop::open(dir, id, &address)?;
-    let handle = NodeHandle::new(event_loop.identity(), inputs);
-    state.is_serving.store(true, Ordering::SeqCst);
-    if !rejoins {
-        // Scripts wait for this line, so it does not depend on `RUST_LOG`.
-        let _ = writeln!(io::stdout(), "listening on http://{local_address}");
-    }
-    let thread = thread::Builder::new()
-        .name("node".to_owned())
-        .spawn(|| event_loop.run())
-        .map_err(port_error)?;
-
-    // Ask the `--join` node for the peers' addresses in the background, because it may be down now.
-    if let Some(contact) = settings.flags.join.clone() {
-        let node = handle.clone();
-        thread::Builder::new()
-            .spawn(move || joining::poll_contact(&contact, &node))
-            .map_err(port_error)?;
-    }
-
-    // Serve HTTP until the event loop ends, because its last operations still need messages from
-    // the peers. Meanwhile, pass a termination signal on to it.
-    let event_loop_end = async {
-        let mut is_stopping = false;
-        while !thread.is_finished() {
-            // Only once: `stop` blocks while the queue of the event loop is full.
-            if !is_stopping && state.must_stop.load(Ordering::SeqCst) {
-                is_stopping = true;
-                handle.stop();
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let result = runtime.block_on(async {
-        listener.set_nonblocking(true)?;
-        let server = HttpServer::for_node(handle.clone(), limits);
-        server.serve(tokio::net::TcpListener::from_std(listener)?, event_loop_end).await
-    });
-
-    // If the server has failed, the event loop still runs.
-    handle.stop();
-    result.map_err(port_error)?;
-    Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
-}
-
 /// The exit code for a signal during startup: 128 + SIGINT.
 const INTERRUPTED_EXIT_CODE: i32 = 130;
+/// The pause after an aborted join. While a node that it needs is down, a join is aborted at once,
+/// so the ring would otherwise never be at rest.
+const REJOIN_DELAY: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

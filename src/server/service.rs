@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use kvsim_sim::api::recording::Recording;
 use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
+use tokio::sync::watch;
 
 use crate::engine::live::Identity;
-use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
+use crate::engine::live::messages::{Decision, MembersPage, RingPage, RpcResponse, StatusPage};
 pub use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Duration, Key};
 
@@ -55,8 +56,16 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
         client: ClientConnection,
     ) -> impl Future<Output = Result<RpcResponse, Error>> + Send;
 
-    /// Returns the node's identity.
-    fn identity(&self) -> Identity;
+    /// Makes an undecided node found or join a cluster. Succeeds once the node is in a cluster,
+    /// which is another one if an earlier decision has come first.
+    fn decide(
+        &self,
+        decision: Decision,
+        client: ClientConnection,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Returns the node's phase, now and as it changes.
+    fn phase(&self) -> watch::Receiver<Phase>;
 
     /// Takes frames from another node of the cluster. Returns false if they cannot be decoded.
     fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
@@ -67,6 +76,28 @@ pub(crate) trait Service: Clone + Send + Sync + 'static {
         body: Vec<u8>,
         client: ClientConnection,
     ) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+}
+
+/// How far a node's process has come on its way into a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// It is reading its data directory, and accepts no connections yet.
+    Starting,
+    /// It is new, and waits for a [`Decision`].
+    Undecided,
+    /// It has asked to join a cluster, and waits for its ID.
+    Joining,
+    /// It runs this node.
+    Running(Identity),
+}
+
+impl Phase {
+    pub(crate) fn identity(self) -> Option<Identity> {
+        match self {
+            Phase::Running(identity) => Some(identity),
+            Phase::Starting | Phase::Undecided | Phase::Joining => None,
+        }
+    }
 }
 
 /// A request's connection, which lets any thread detect that the client has disconnected.

@@ -7,6 +7,7 @@ mod client;
 mod clock;
 mod faults;
 mod fd_limit;
+mod formation;
 mod health;
 mod http;
 mod late_effects;
@@ -173,8 +174,7 @@ fn moved_nodes_find_each_other() {
 fn ephemeral_node_says_its_data_is_gone() {
     let mut world = World::new();
     let node = Node::new();
-    world.start(node, &["--ephemeral"]);
-    world.await_ready(node);
+    world.found(node, &["--ephemeral"]);
     world.terminate(node);
     world.says(node, "its data is gone because it was only in memory");
     world.await_exit(node);
@@ -202,7 +202,6 @@ fn foreign_node_at_member_address_is_detected() {
     world.kill(nodes[2]);
     std::fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
     world.restart(nodes[2]);
-    world.says(nodes[2], "starting a new cluster");
     let note = format!(
         "cannot reach node {} at {}: a different node is listening at that address",
         nodes[2].port,

@@ -34,7 +34,7 @@ impl Backend for EngineCluster {
     }
 
     fn runs_transactions(&mut self) -> bool {
-        self.client.own_nodes().is_some_and(|client| !client.is_sharded())
+        self.client.own_nodes().is_some()
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {

@@ -18,6 +18,7 @@ use kvsim_sim::history::Ownership;
 use super::{EngineCluster, EngineSettings, new_history};
 use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked};
+use crate::engine::live::{UndecidedPeers, parse_peer};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
 
@@ -30,7 +31,9 @@ impl EngineCluster {
         settings: &EngineSettings,
     ) -> Result<EngineCluster, Error> {
         if !url.is_foreign() {
-            return EngineCluster::connect_as_operator(url, settings);
+            // The addresses were validated when the URL was parsed.
+            let peers = url.addresses.iter().filter_map(|it| parse_peer(it).ok()).collect();
+            return EngineCluster::connect_as_operator(peers, UndecidedPeers::LeaveOut, settings);
         }
 
         let (default_user, default_password) = login;

@@ -10,26 +10,24 @@ use kvsim_sim::api::{AdminResult, Error, ErrorCode};
 use kvsim_sim::history::HistoryRecorder;
 
 use super::{EngineCluster, EngineSettings};
-use crate::engine::EngineUrl;
+use crate::engine::EngineKind;
 use crate::engine::adapter::{Access, Endpoint, error, locked};
-use crate::engine::live::{Baseline, ClientSettings, LiveClient, parse_peer};
+use crate::engine::live::{Baseline, ClientSettings, LiveClient, NodeAddr, UndecidedPeers};
 use crate::engine::workload::SharedHistory;
 
 impl EngineCluster {
-    /// Connects to external kvsim nodes.
-    pub(super) fn connect_as_operator(
-        url: &EngineUrl,
+    /// Connects to external kvsim nodes, and founds a cluster if none of them is in one.
+    pub(crate) fn connect_as_operator(
+        peers: Vec<NodeAddr>,
+        undecided: UndecidedPeers,
         settings: &EngineSettings,
     ) -> Result<EngineCluster, Error> {
-        let mut client = LiveClient::new(ClientSettings {
-            // The addresses were validated when the URL was parsed.
-            peers: url.addresses.iter().filter_map(|address| parse_peer(address).ok()).collect(),
-            timeout: settings.timeout,
-            restart_command: "kvsim node PORT",
-        });
-        client.connect()?;
+        let timeout = settings.timeout;
+        let mut client =
+            LiveClient::new(ClientSettings { peers, timeout, restart_command: "kvsim node PORT" });
+        client.connect(undecided)?;
 
-        let mut cluster = EngineCluster::new(url.kind, Access::new(settings.timeout), settings)?;
+        let mut cluster = EngineCluster::new(EngineKind::Kvsim, Access::new(timeout), settings)?;
         cluster.client = Box::new(client);
         // Record no history: operators cannot check it, and it would keep growing.
         cluster.history = SharedHistory::new(HistoryRecorder::default());
@@ -54,11 +52,9 @@ impl EngineCluster {
         }
     }
 
-    /// Returns the client for `command`, which needs kvsim's own nodes and their leader.
+    /// Returns the client for `command`, which needs kvsim's own nodes.
     pub(super) fn own_cluster(&mut self, command: &'static str) -> Result<&mut LiveClient, Error> {
-        let client = self.client.own_nodes().ok_or_else(|| unsupported(command))?;
-        client.check_is_cluster(command)?;
-        Ok(client)
+        self.client.own_nodes().ok_or_else(|| unsupported(command))
     }
 
     /// Reports the join of the node `name`, after the cluster has settled. `baseline` has the

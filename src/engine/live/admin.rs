@@ -4,7 +4,6 @@
 
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::protocol::ring_change::RepairStats;
-use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport};
 
@@ -108,30 +107,11 @@ impl LiveClient {
         Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
     }
 
-    /// Deletes every key. If the client shards the keys over independent nodes, which form no
-    /// cluster, it clears the nodes one by one.
+    /// Deletes every key.
     pub(crate) fn clear(&mut self) -> Result<AdminResult, Error> {
-        let cleared = AdminResult::Cleared(self.scan()?.found.len() as u64);
-        if !self.routing.is_sharded() {
-            self.post_to_any("/clear", None).and_then(confirm_cleared)?;
-            return Ok(cleared);
-        }
-
-        // Check that all peers are up, to make a partial clear unlikely.
-        let pages = self.all_pages::<StatusPage>("/status")?;
-        if let Some((peer, _)) = pages.iter().find(|(_, page)| page.is_none()) {
-            return Err(undelivered(
-                format!("{peer} does not respond"),
-                &self.missing_shard_advice(),
-            ));
-        }
-
-        for (index, peer) in self.routing.nodes().iter().enumerate() {
-            if let Err(error) = self.post(peer, "/clear").and_then(confirm_cleared) {
-                return Err(partial_failure(&self.nodes()[..index], error));
-            }
-        }
-        Ok(cleared)
+        let keys = self.scan()?.found.len() as u64;
+        self.post_to_any("/clear", None)?.into_success()?.parse::<ClearReply>()?;
+        Ok(AdminResult::Cleared(keys))
     }
 
     fn is_ring_changing(&mut self) -> Result<bool, Error> {
@@ -149,10 +129,8 @@ impl LiveClient {
     fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
         let nodes = self.reachable()?;
         let staying = nodes.iter().find(|node| Some(&*node.name) != leaving);
-        self.post(staying.or(nodes.first()).ok_or(Error::NoNodes)?, path)
-    }
+        let node = staying.or(nodes.first()).ok_or(Error::NoNodes)?;
 
-    fn post(&self, node: &NodeAddr, path: &str) -> Result<NodeResponse, Error> {
         match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
             Ok(response) => Ok(response),
             Err(failure @ NoResponse::Unreached(_)) => {
@@ -168,25 +146,6 @@ impl LiveClient {
             }
         }
     }
-}
-
-/// Adds the nodes that were already `done` to an error.
-fn partial_failure(done: &[String], error: Error) -> Error {
-    if done.is_empty() {
-        return error;
-    }
-
-    let cause = match &error {
-        Error::NoNodeAnswered { advice, .. } => error.diagnostic().hint(advice),
-        _ => error.diagnostic(),
-    };
-    let message = format!("{} (already done: {})", cause.message, list(done));
-    // Earlier nodes were changed, even if this request had no effect.
-    Error::External(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
-}
-
-fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {
-    response.into_success()?.parse()
 }
 
 /// The timeout for gossip to detect a failure: about twice the usual time.

@@ -105,16 +105,10 @@ impl Inspection for LiveClient {
             }
         }
 
-        // Host IDs depend on the cluster id, which a down node cannot report. Use another node's.
-        let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
+        let cluster = self.routing.cluster.ok_or(Error::NoNodes)?;
         let mut reports = Vec::new();
         for (node, status) in &pages {
             let Some(member) = self.routing.member(&node.name) else { continue };
-            // Prefer the id that the node reports: an independent node is a cluster of its own.
-            let cluster = match status {
-                Some(status) => status.cluster.0,
-                None => any_cluster.unwrap_or_default(),
-            };
             let host_id = node_uid(cluster, &node.name, member.id);
             let report = self.node_report(node, status.as_ref());
             reports.push(StatusReport::new(host_id, report, &ring));
@@ -123,7 +117,6 @@ impl Inspection for LiveClient {
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;
         let views = self.pages::<MembersPage>(&nodes, "/members")?;
         let statuses = self.pages::<StatusPage>(&nodes, "/status")?;
@@ -158,7 +151,6 @@ impl Inspection for LiveClient {
 
     /// Reports the known leader with the highest term.
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
-        self.check_is_cluster("leader")?;
         let pages = self.all_pages::<StatusPage>("/status")?;
         let mut views = Vec::new();
         let mut down = Vec::new();

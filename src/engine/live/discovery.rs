@@ -1,127 +1,339 @@
-//! Finds out whether the peers, the addresses that the client was given, form one cluster or are
-//! *independent* nodes. An independent node is a cluster of its own, so the client spreads the keys
-//! over such nodes itself, without replication.
+//! Finds the cluster of the *peers*, the addresses that the client was given, and forms one if
+//! necessary, much as `cockroach init` does.
 //!
-//! Only the peers that answer decide which case applies. If they are independent, a silent peer
-//! still gets its share of the keys. Otherwise the client would store such a key on another node,
-//! and no longer find it once the peer is back.
+//! A new node is *undecided* until it is told to found or join a cluster. The client surveys the
+//! peers, takes [one step](Formation::next_step), and surveys them again:
+//!
+//! 1. If the peers are in different clusters, it fails.
+//! 2. If a peer is silent, it founds and joins nothing, because that peer may hold the data.
+//! 3. If a peer is joining, it waits.
+//! 4. If there is no cluster, it founds one on the lowest port.
+//! 5. It tells an undecided peer to join that cluster.
+//!
+//! A node never changes its cluster, and all clients with the same peers choose the same founder.
+//! So clients may run at the same time, and one may finish what another has begun.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::types::prose::{is_or_are, list};
+use kvsim_core::types::{Duration, NodeId};
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode, NodeState};
 
-use super::messages::RingPage;
-use super::{LiveClient, NodeAddr, REFRESH_INTERVAL, RoutingTable, addresses, unanswered};
+use super::messages::{Decision, MembersPage, RingPage, StatusPage, encode};
+use super::{
+    LiveClient, NodeAddr, NodeRequest, REFRESH_INTERVAL, RoutingTable, addresses, unanswered,
+};
+
+/// What a client does with the undecided peers of a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum UndecidedPeers {
+    /// Tells them to join, as `kvsim client` does.
+    Join,
+    /// Leaves them undecided, as `--connect` does.
+    LeaveOut,
+}
 
 impl LiveClient {
-    /// Asks all peers for their rings, chooses the ring to use, and reports unusable peers.
+    /// Forms the peers' cluster as far as possible, and adopts its ring. Adds notes on the nodes
+    /// that have joined, and on the peers that are not used.
     ///
     /// # Errors
-    /// E145 if no peer answers, or none knows a ring. E140 if only some belong to a cluster.
-    pub(crate) fn connect(&mut self) -> Result<(), Error> {
-        let peers = self.config.peers.clone();
-        let pages = self.pages::<RingPage>(&peers, "/ring")?;
-        let answers: Vec<_> =
-            pages.iter().filter_map(|(peer, page)| Some((peer, page.as_ref()?))).collect();
-        if answers.is_empty() {
-            let verb = if peers.len() == 1 { "does" } else { "do" };
-            return Err(unanswered(
-                format!("{} {verb} not respond", addresses(&peers)),
-                "start the nodes with `kvsim node PORT`, or connect to others",
-            ));
-        }
+    /// E140 if the peers are in different clusters. E145 if the peers that respond know no ring, or
+    /// if a silent peer may hold the data.
+    pub(crate) fn connect(&mut self, undecided: UndecidedPeers) -> Result<(), Error> {
+        let mut formation =
+            Formation { undecided, newcomers: BTreeSet::new(), told: BTreeMap::new() };
+        let survey = self.form_cluster(&mut formation)?;
+        survey.check_silent_peers()?;
 
-        // A lone peer is used as a cluster, so that the client finds the nodes that join it later.
-        if peers.len() > 1 && are_independent(&answers) {
-            self.routing = Arc::new(RoutingTable::from_peers(&peers));
-            self.notes.push("the nodes are independent, so there is no replication".to_owned());
-            self.notes.push(format!("for replication, {}", self.join_advice()));
-        } else {
-            check_one_cluster(&answers)?;
-            let rings = answers.iter().filter_map(|(_, page)| RoutingTable::read(page));
-            let Some(newest) = rings.max_by_key(|ring| ring.epoch) else {
-                return Err(unanswered(
-                    format!("no reachable node has joined a ring (tried {})", addresses(&peers)),
-                    "wait until they have joined, or connect to other nodes",
-                ));
-            };
-            self.routing = Arc::new(newest);
-        }
+        self.routing = Arc::new(survey.newest_ring()?);
         self.refresh_at = self.http.now() + REFRESH_INTERVAL;
-
-        self.note_unused_peers(&pages);
+        self.notes.extend(formation.newcomer_notes(&survey, &self.routing));
+        self.notes.extend(formation.unused_peer_notes(&survey, &self.routing));
         Ok(())
     }
 
-    /// Adds a note for the user on each peer that is silent (has no page), or is outside the ring.
-    fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<RingPage>)]) {
-        let members = self.routing.nodes();
-        for (peer, page) in pages {
+    /// Tells an undecided `node` which cluster to be in, and waits until it is in one.
+    pub(crate) fn decide(&self, node: &NodeAddr, decision: &Decision) -> Result<(), Error> {
+        let body = encode(decision).to_string().into_bytes();
+        let request = NodeRequest { body, ..NodeRequest::new("POST", "/init") };
+        match self.http.send(node, request, JOIN_TIMEOUT) {
+            Ok(response) => response.into_success().map(drop),
+            Err(failure) => Err(unanswered(failure.describe(node), "check its log, and try again")),
+        }
+    }
+
+    /// Takes steps until none is left, or a wait has timed out. Returns the last survey.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only asking again can find out when another program is ready"
+    )]
+    fn form_cluster(&mut self, formation: &mut Formation) -> Result<Survey, Error> {
+        let mut waiting_since = self.http.now();
+        loop {
+            let survey = self.survey()?;
+            survey.check_one_cluster()?;
+            formation.observe(&survey);
+
+            match formation.next_step(&survey) {
+                Step::Wait(timeout) if self.http.now() < waiting_since + timeout => {
+                    std::thread::sleep(POLL_INTERVAL.into());
+                }
+                Step::Wait(_) | Step::Done => return Ok(survey),
+                Step::Tell(node, decision) => {
+                    let failure = match self.decide(&node, &decision) {
+                        Ok(()) => None,
+                        // A joiner can stay out, but without its founder there is no cluster.
+                        Err(error) if decision == Decision::Found => return Err(error),
+                        Err(error) => Some(error.diagnostic()),
+                    };
+                    formation.told.insert(node.address, failure);
+                    waiting_since = self.http.now();
+                }
+            }
+        }
+    }
+
+    /// Asks all peers for their status and their ring.
+    fn survey(&mut self) -> Result<Survey, Error> {
+        let mut nodes = self.config.peers.clone();
+        nodes.sort_by_key(|node| (node.port(), node.address.clone()));
+        let statuses = self.pages::<StatusPage>(&nodes, "/status")?;
+        let rings = self.pages::<RingPage>(&nodes, "/ring")?;
+
+        let mut survey = Survey::default();
+        for ((node, status), (_, ring)) in statuses.into_iter().zip(rings) {
+            match (status, ring) {
+                (Some(status), Some(ring)) => survey.peers.push(Peer { node, status, ring }),
+                _ => survey.silent.push(node),
+            }
+        }
+
+        if survey.has_joining_peer() {
+            survey.dead_members = self.dead_members(&nodes)?;
+        }
+        Ok(survey)
+    }
+
+    /// Returns the names of the members that any of the `nodes` has marked as dead.
+    fn dead_members(&mut self, nodes: &[NodeAddr]) -> Result<BTreeSet<String>, Error> {
+        let pages = self.pages::<MembersPage>(nodes, "/members")?;
+        let members = pages.into_iter().filter_map(|(_, page)| page).flat_map(|page| page.members);
+        let dead = members.filter(|member| member.in_ring && member.state == MemberState::Down);
+        Ok(dead.map(|member| member.node).collect())
+    }
+}
+
+/// What the peers say about themselves. `peers` and `silent` are sorted by port.
+#[derive(Default)]
+struct Survey {
+    peers: Vec<Peer>,
+    silent: Vec<NodeAddr>,
+    /// Filled only while a peer is joining, because its join may be stuck on these members.
+    dead_members: BTreeSet<String>,
+}
+
+/// A peer that has responded.
+struct Peer {
+    node: NodeAddr,
+    status: StatusPage,
+    ring: RingPage,
+}
+
+impl Survey {
+    /// Fails unless the peers that are in a cluster are all in the same one.
+    fn check_one_cluster(&self) -> Result<(), Error> {
+        let decided = || self.peers.iter().filter(|peer| peer.ring.cluster.is_some());
+        // Suggest keeping the first of the largest clusters. `max_by_key` picks the last.
+        let Some(kept) = decided().rev().max_by_key(|peer| peer.ring.members.len()) else {
+            return Ok(());
+        };
+        let Some(other) = decided().find(|peer| peer.ring.cluster != kept.ring.cluster) else {
+            return Ok(());
+        };
+
+        // An old directory that stayed in place would bring this hint back, and a second `load`
+        // would undo the writes since the merge.
+        let file = format!("keys-{}.tsv", other.node.port());
+        let kept = &kept.node.address;
+        let other = &other.node.address;
+        let message = format!("{kept} and {other} are in different clusters");
+        let hint = format!(
+            "to use one, run `kvsim client --peers {kept}`; to merge them, run `kvsim client \
+             --peers {other} -c \"dump {file}\" && kvsim client --peers {kept} -c \"load \
+             {file}\"`, which replaces the keys that both have; then stop the cluster of {other}, \
+             move its data directories away, and start its nodes again"
+        );
+        Err(Error::External(Diagnostic::new(ErrorCode::SettingConflict, message).hint(hint)))
+    }
+
+    /// Fails if a peer is silent, unless the others are in a cluster of several nodes. A node on
+    /// its own may be a stranger to the silent peers, and its client would miss all their keys.
+    fn check_silent_peers(&self) -> Result<(), Error> {
+        if self.silent.is_empty() || self.peers.iter().any(|peer| peer.ring.members.len() > 1) {
+            return Ok(());
+        }
+
+        let verb = if self.silent.len() == 1 { "does" } else { "do" };
+        let silence = format!("{} {verb} not respond", addresses(&self.silent));
+        if self.peers.is_empty() {
+            let advice = "start the nodes with `kvsim node PORT`, or connect to others";
+            return Err(unanswered(silence, advice));
+        }
+        let responsive: Vec<&str> = self.peers.iter().map(|peer| &*peer.node.address).collect();
+        let advice = format!(
+            "start the rest with `kvsim node PORT`, or leave them out with `kvsim client --peers \
+             {}`",
+            responsive.join(",")
+        );
+        Err(unanswered(format!("{silence}, and may hold the data"), &advice))
+    }
+
+    fn has_joining_peer(&self) -> bool {
+        self.peers.iter().any(|peer| self.is_joining(peer))
+    }
+
+    /// Returns true until the join of `peer` has ended. Other ring changes do not count, because
+    /// the user may have come to end one that is stuck.
+    fn is_joining(&self, peer: &Peer) -> bool {
+        if peer.status.state == NodeState::Joining {
+            return true;
+        }
+        // A new node begins to serve before its ring change has made it a member.
+        let Some(id) = peer.status.number else { return false };
+        self.peers.iter().any(|Peer { ring, .. }| {
+            ring.ring_change.is_some() && ring.members.iter().all(|member| member.number != id)
+        })
+    }
+
+    fn newest_ring(&self) -> Result<RoutingTable, Error> {
+        let rings = self.peers.iter().filter_map(|peer| RoutingTable::read(&peer.ring));
+        rings.max_by_key(|ring| ring.epoch).ok_or_else(|| {
+            let nodes: Vec<NodeAddr> = self.peers.iter().map(|peer| peer.node.clone()).collect();
+            unanswered(
+                format!("no reachable node has joined a ring (tried {})", addresses(&nodes)),
+                "wait until they have joined, or connect to other nodes",
+            )
+        })
+    }
+}
+
+/// A client's progress in forming a cluster. Peers are identified by their addresses.
+struct Formation {
+    undecided: UndecidedPeers,
+    /// The peers that were undecided or joining in any survey.
+    newcomers: BTreeSet<String>,
+    /// The peers that were told to found or join, each with the error if that has failed. No peer
+    /// is told twice, so the steps come to an end.
+    told: BTreeMap<String, Option<Diagnostic>>,
+}
+
+enum Step {
+    /// Survey the peers again, but give up after this time.
+    Wait(Duration),
+    Tell(NodeAddr, Decision),
+    Done,
+}
+
+impl Formation {
+    fn observe(&mut self, survey: &Survey) {
+        for peer in &survey.peers {
+            if peer.status.is_undecided() || survey.is_joining(peer) {
+                self.newcomers.insert(peer.node.address.clone());
+            }
+        }
+    }
+
+    /// Chooses the next step for peers that are in at most one cluster.
+    fn next_step(&self, survey: &Survey) -> Step {
+        if !survey.silent.is_empty() {
+            return Step::Wait(START_TIMEOUT);
+        }
+        if survey.has_joining_peer() {
+            let may_be_stuck = !survey.dead_members.is_empty();
+            return Step::Wait(if may_be_stuck { STUCK_JOIN_TIMEOUT } else { JOIN_TIMEOUT });
+        }
+
+        let mut untold = survey.peers.iter().filter(|it| !self.told.contains_key(&it.node.address));
+        let Some(next) = untold.find(|peer| peer.status.is_undecided()) else { return Step::Done };
+
+        // A node that is leaving or stopping may soon be gone, so prefer one that is up.
+        let members = survey.peers.iter().filter(|peer| peer.status.cluster.is_some());
+        let decision = match members.min_by_key(|peer| peer.status.state != NodeState::Up) {
+            None if self.told.is_empty() => Decision::Found,
+            Some(Peer { node, status, .. }) if self.undecided == UndecidedPeers::Join => {
+                Decision::Join { contact: node.address.clone(), cluster: status.cluster }
+            }
+            _ => return Step::Done,
+        };
+        Step::Tell(next.node.clone(), decision)
+    }
+
+    /// Reports the peers that have founded or joined the cluster while the client waited.
+    fn newcomer_notes(&self, survey: &Survey, ring: &RoutingTable) -> Vec<String> {
+        let mut notes = Vec::new();
+        let mut joiners = Vec::new();
+        for Peer { node, status, .. } in &survey.peers {
+            let is_member = ring.members.iter().any(|member| Some(member.id) == status.number);
+            if !is_member || !self.newcomers.contains(&node.address) {
+                continue;
+            }
+            if status.number == Some(FOUNDER) {
+                notes.push(format!("{} founded a new cluster", status.node));
+            } else {
+                joiners.push(&*status.node);
+            }
+        }
+        if !joiners.is_empty() {
+            notes.push(format!("{} joined the cluster", list(&joiners)));
+        }
+        notes
+    }
+
+    /// Reports each peer that is silent, or is outside the ring.
+    fn unused_peer_notes(&self, survey: &Survey, ring: &RoutingTable) -> Vec<String> {
+        let members = ring.nodes();
+        let mut notes = Vec::new();
+        for peer in &survey.silent {
             let member = members.iter().find(|member| member.address == peer.address);
-            if page.is_none() {
-                self.notes.push(format!("{} does not respond", member.unwrap_or(peer)));
-            } else if member.is_none() {
-                self.notes.push(format!("{peer} is not in the ring, so it is not used"));
-            }
+            notes.push(format!("{} does not respond", member.unwrap_or(peer)));
         }
-    }
 
-    /// Returns the steps that turn independent nodes into a cluster.
-    pub(super) fn join_advice(&self) -> String {
-        let contact = self.responsive_peer().map_or("HOST:PORT", |peer| &peer.address);
-        // An existing directory stays with the cluster that it has founded, and so do its keys.
-        format!(
-            "`dump` the keys, restart the other nodes with `--join {contact}` and a new \
-             `--data-dir`, and `load` the keys"
-        )
-    }
-
-    /// Returns the hint for a request that needs an independent node that is down.
-    pub(super) fn missing_shard_advice(&self) -> String {
-        let start = format!("start it with `{}`", self.config.restart_command);
-        match self.responsive_peer() {
-            Some(NodeAddr { address, .. }) => {
-                format!("{start}, or use one node alone with `kvsim client --peers {address}`")
+        let dead: Vec<&str> = survey.dead_members.iter().map(String::as_str).collect();
+        for peer @ Peer { node, status, .. } in &survey.peers {
+            if ring.members.iter().any(|member| Some(member.id) == status.number) {
+                continue;
             }
-            None => start,
+            let why = match self.told.get(&node.address) {
+                Some(Some(failure)) => format!("it could not join: {}", failure.without_code()),
+                _ if survey.is_joining(peer) && !dead.is_empty() => {
+                    format!(
+                        "it is still joining, and {} {} down",
+                        list(&dead),
+                        is_or_are(dead.len())
+                    )
+                }
+                _ if survey.is_joining(peer) => "it is still joining".to_owned(),
+                _ if !status.is_undecided() => "it is not in the ring".to_owned(),
+                _ if !survey.silent.is_empty() => "no node joins while a peer is silent".to_owned(),
+                _ => "it is not in a cluster yet; `kvsim client` makes its peers join".to_owned(),
+            };
+            notes.push(format!("{node} is not used, because {why}"));
         }
-    }
-
-    fn responsive_peer(&self) -> Option<&NodeAddr> {
-        self.config.peers.iter().find(|peer| !self.silent.contains_key(&peer.address))
+        notes
     }
 }
 
-/// Returns true if each peer is the only node of its own cluster.
-fn are_independent(answers: &[(&NodeAddr, &RingPage)]) -> bool {
-    // A ring with one member is not enough: a node that has just been removed still reports the
-    // ring that it has left. So the cluster ids must differ too.
-    let clusters: BTreeSet<u64> = answers.iter().map(|(_, page)| page.cluster.0).collect();
-    clusters.len() == answers.len()
-        && answers.iter().all(|(_, page)| page.members.len() == 1 && page.ring_change.is_none())
-}
-
-/// Fails unless all peers belong to the same cluster.
-fn check_one_cluster(answers: &[(&NodeAddr, &RingPage)]) -> Result<(), Error> {
-    // Compare with the first peer that has the largest ring. `max_by_key` alone would pick the
-    // last.
-    let largest = answers.iter().rev().max_by_key(|(_, page)| page.members.len());
-    let Some((member, ring)) = largest else { return Ok(()) };
-    let outsiders: Vec<NodeAddr> = answers
-        .iter()
-        .filter(|(_, page)| page.cluster != ring.cluster)
-        .map(|&(peer, _)| peer.clone())
-        .collect();
-    if outsiders.is_empty() {
-        return Ok(());
-    }
-
-    let address = &member.address;
-    let message = format!("the cluster of {address} does not include {}", addresses(&outsiders));
-    let hint = format!(
-        "list only independent nodes, or only nodes of one cluster, as in `kvsim client --peers \
-         {address}`"
-    );
-    Err(Error::External(Diagnostic::new(ErrorCode::SettingConflict, message).hint(hint)))
-}
+/// The ID of a cluster's first node.
+pub(crate) const FOUNDER: NodeId = NodeId(1);
+/// How long a client waits for silent peers, which may have been started together with it.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a client waits for one join. The leader may first have to be elected, and to abort an
+/// earlier join whose node was killed.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a client waits for a join while a member is dead. The join may need that member, and
+/// the user may have come to remove it.
+const STUCK_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -8,7 +8,7 @@ use super::NodeAddr;
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ClientFlags {
-    /// Independent nodes to shard the keys over, or any nodes of one cluster
+    /// The nodes to connect to. New ones form a cluster, or join that of the others
     #[arg(
         long,
         value_name = "HOST:PORT,..",

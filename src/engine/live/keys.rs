@@ -5,8 +5,7 @@
 //! certainly had no effect, because sending it twice could overwrite another client's write.
 //!
 //! A node is *silent* if it did not respond to its last request, and *failing* if it responded with
-//! a server error. The client asks such nodes last. If the nodes form no cluster, the client
-//! *shards* the keys over them, and asks only a key's owner.
+//! a server error. The client asks such nodes last.
 
 mod batch;
 
@@ -54,8 +53,8 @@ impl LiveClient {
     pub(super) fn get(&mut self, key: &Key, options: &RequestOptions) -> Result<ReadReport, Error> {
         let started = self.http.now();
         let request = self.read_request(key, options.level.unwrap_or_default(), options.cache);
-        let (node, response) = self.send(key, &request, options, self.config.timeout)?;
-        self.read_report(key, &node, &response, started)
+        let (_, response) = self.send(key, &request, options, self.config.timeout)?;
+        self.read_report(key, &response, started)
     }
 
     /// Puts `value`, or deletes the key if it is `None`.
@@ -67,8 +66,8 @@ impl LiveClient {
     ) -> Result<WriteReport, Error> {
         let started = self.http.now();
         let request = self.write_request(key, value, options);
-        let (node, response) = self.send(key, &request, options, self.config.timeout)?;
-        self.write_report(key, &node, &response.into_success()?, value.is_none(), started)
+        let (_, response) = self.send(key, &request, options, self.config.timeout)?;
+        self.write_report(key, &response.into_success()?, value.is_none(), started)
     }
 
     /// Executes a conditional write or an increment.
@@ -101,7 +100,7 @@ impl LiveClient {
         let mut request = self.write_request(key, value.map(|value| &value[..]), options);
         for _ in 0..MAX_COMPARISONS {
             request.condition = Some(self.precondition(key, condition, options)?);
-            let (node, response) = self.send(key, &request, options, self.config.timeout)?;
+            let (_, response) = self.send(key, &request, options, self.config.timeout)?;
 
             // The version changed after the get. The value may still be the same, so compare again.
             if response.status == PRECONDITION_FAILED && matches!(condition, Condition::Value(_)) {
@@ -109,7 +108,7 @@ impl LiveClient {
             }
 
             let response = response.into_success()?;
-            let report = self.write_report(key, &node, &response, value.is_none(), started)?;
+            let report = self.write_report(key, &response, value.is_none(), started)?;
             return Ok(WriteReport { value: value.cloned(), ..report });
         }
         Err(Error::Contended { may_have_written: false })
@@ -151,14 +150,14 @@ impl LiveClient {
         let mut path = self.write_path(key, options);
         path += &format!("&increment={by}");
         let request = NodeRequest::new("POST", &path);
-        let (node, response) = self.send(key, &request, options, self.config.timeout)?;
+        let (_, response) = self.send(key, &request, options, self.config.timeout)?;
 
         let response = response.into_success()?;
         let Some(sum) = response.parse::<WriteReply>()?.value else {
             return Err(response.malformed(BadField::missing("value")));
         };
         let is_delete = false;
-        let report = self.write_report(key, &node, &response, is_delete, started)?;
+        let report = self.write_report(key, &response, is_delete, started)?;
         Ok(WriteReport { value: Some(sum.as_bytes().into()), ..report })
     }
 
@@ -169,7 +168,6 @@ impl LiveClient {
         transaction: &Transaction,
         options: &RequestOptions,
     ) -> Result<TransactionReport, Error> {
-        self.check_is_cluster("a transaction")?;
         transaction.check_limits(MAX_VALUE_CAP)?;
 
         let started = self.http.now();
@@ -239,17 +237,16 @@ impl LiveClient {
         format!("/kv/{key}?consistency={}&timeout={timeout}us", level.name())
     }
 
-    /// Builds the report of a get from the response of `node`.
+    /// Builds the report of a get from its response.
     fn read_report(
         &mut self,
         key: &Key,
-        node: &NodeAddr,
         response: &NodeResponse,
         started: Time,
     ) -> Result<ReadReport, Error> {
         let (value, version) = response.found()?.unzip();
         let (expires, ttl) = response.expiry()?.unzip();
-        let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
+        let Quorum { replicas, acks, needed } = self.quorum_info(key, response)?;
         Ok(ReadReport {
             key: key.bytes().to_vec(),
             version,
@@ -264,17 +261,16 @@ impl LiveClient {
         })
     }
 
-    /// Builds the report of a write from the successful response of `node`.
+    /// Builds the report of a write from its successful response.
     fn write_report(
         &mut self,
         key: &Key,
-        node: &NodeAddr,
         response: &NodeResponse,
         is_delete: bool,
         started: Time,
     ) -> Result<WriteReport, Error> {
         let version = response.version()?;
-        let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
+        let Quorum { replicas, acks, needed } = self.quorum_info(key, response)?;
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.name.into(), Absence::Down)).collect();
         let existed = if is_delete { response.existed()? } else { true };
@@ -359,12 +355,9 @@ impl LiveClient {
         } else {
             failures.join(", ")
         };
-        let advice = if self.routing.is_sharded() {
-            self.missing_shard_advice()
-        } else {
-            let command = self.config.restart_command;
-            format!("start nodes with `{command}` until a quorum of the key's replicas is up")
-        };
+        let command = self.config.restart_command;
+        let advice =
+            format!("start nodes with `{command}` until a quorum of the key's replicas is up");
         Error::NoNodeAnswered { asked, is_write, advice }
     }
 
@@ -389,10 +382,6 @@ impl LiveClient {
     ) -> Result<Vec<NodeAddr>, Error> {
         let mut owners: Vec<NodeAddr> =
             self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
-        // On independent nodes, reads would never find a value stored on a non-owner.
-        if self.routing.is_sharded() {
-            return Ok(owners);
-        }
 
         // A replica that coordinates a read below a majority reads its own copy first. So rotate
         // through the replicas, or the primary would serve all such reads.
@@ -425,33 +414,13 @@ impl LiveClient {
     }
 
     /// Returns the key's replicas, those that answered, and how many had to, according to the
-    /// response of `node`.
-    fn quorum_info(
-        &mut self,
-        key: &Key,
-        node: &NodeAddr,
-        response: &NodeResponse,
-    ) -> Result<Quorum, Error> {
+    /// `response`.
+    fn quorum_info(&mut self, key: &Key, response: &NodeResponse) -> Result<Quorum, Error> {
         let quorum = response.quorum()?;
-        if !self.routing.is_sharded() {
-            // If the node and the client disagree on the replicas, the client's ring may be stale.
-            let expected = self.routing.locate(key).replicas;
-            if !quorum.replicas.iter().map(|name| &**name).eq(&expected) {
-                self.refresh_at = Time(0);
-            }
-            return Ok(quorum);
-        }
-
-        // An independent node is its keys' only replica. Use the name that the client gave it.
-        if quorum.replicas.len() < 2 {
-            let replicas = vec![node.name.as_str().into()];
-            return Ok(Quorum { acks: replicas.clone(), replicas, needed: quorum.needed });
-        }
-
-        // The node reports several replicas, so it is no longer independent.
-        let note = format!("{node} is now in a cluster, so restart the client to use its ring");
-        if !self.notes.contains(&note) {
-            self.notes.push(note);
+        // If the node and the client disagree on the replicas, the client's ring may be stale.
+        let expected = self.routing.locate(key).replicas;
+        if !quorum.replicas.iter().map(|name| &**name).eq(&expected) {
+            self.refresh_at = Time(0);
         }
         Ok(quorum)
     }

@@ -30,7 +30,9 @@ use super::identity::cluster_number;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StatusPage {
     pub node: String,
-    pub number: NodeId,
+    /// Null until the node is in a cluster, like `cluster`.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub number: Option<NodeId>,
     #[serde(deserialize_with = "Option::deserialize")]
     pub address: Option<String>,
     #[serde(with = "own_state")]
@@ -38,7 +40,8 @@ pub(crate) struct StatusPage {
     /// The reason that the node is not serving clients, with a hint.
     #[serde(deserialize_with = "Option::deserialize")]
     pub outage: Option<String>,
-    pub cluster: ClusterId,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub cluster: Option<ClusterId>,
     pub epoch: Epoch,
     #[serde(rename = "copies")]
     pub replicas: u8,
@@ -77,6 +80,11 @@ pub(crate) struct JoinStatus {
 }
 
 impl StatusPage {
+    /// Returns true if the node is in no cluster, and is not trying to join one.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.cluster.is_none() && self.state != NodeState::Joining
+    }
+
     /// Returns the counts of the operations that the node has coordinated.
     pub(crate) fn operation_counts(&self) -> OperationCounts {
         let EndedOperations { ok, failed, indeterminate } = self.operations;
@@ -97,7 +105,9 @@ pub(crate) struct EndedOperations {
 /// `GET /ring`: all that a client needs to compute the ring.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RingPage {
-    pub cluster: ClusterId,
+    /// Null until the node is in a cluster.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub cluster: Option<ClusterId>,
     pub epoch: Epoch,
     #[serde(rename = "copies")]
     pub replicas: u8,
@@ -317,6 +327,16 @@ impl ErrorReply {
     }
 }
 
+/// `POST /init`: tells an undecided node which cluster to be in. Any other node ignores it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Decision {
+    /// Start a new cluster, as its only member.
+    Found,
+    /// Join through the node at `contact`, which must be in `cluster` if that is given.
+    Join { contact: String, cluster: Option<ClusterId> },
+}
+
 /// `POST /peer/join`: any request from a member or a joining node, not only a join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rpc {
@@ -336,6 +356,11 @@ pub(crate) enum RpcRequest {
         #[serde(rename = "label")]
         name: String,
         address: String,
+        /// The sender's `--replicas` and `--vnodes`. The cluster must agree with those given.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        replicas: Option<u8>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        vnodes: Option<u16>,
     },
     /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no
     /// member has that name.

@@ -1,10 +1,7 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
-//! The table has one of two sources:
-//! - A cluster's node lists the members in its response to `GET /ring`. Tokens depend only on the
-//!   members' names and vnode counts, so the client computes the same ring as the nodes.
-//! - *Independent* nodes form no cluster, so the client shards the keys over them itself. Their
-//!   names come from their addresses, so neither their order nor their health moves a key.
+//! A node lists the members in its response to `GET /ring`. Tokens depend only on the members'
+//! names and vnode counts, so the client computes the same ring as the nodes.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +16,7 @@ use crate::engine::live::{Identity, is_node_address};
 
 #[derive(Debug)]
 pub(crate) struct RoutingTable {
-    /// The id of the cluster; `None` for independent nodes.
+    /// The id of the cluster; `None` in an [empty](RoutingTable::empty) table.
     pub cluster: Option<u64>,
     pub epoch: Epoch,
     pub replicas: u8,
@@ -56,41 +53,21 @@ impl RoutingTable {
         }
 
         let ring = Ring::from_members(&members, replicas);
-        Some(RoutingTable {
-            cluster: Some(cluster.0),
-            epoch,
-            replicas,
-            members,
-            ring,
-            change,
-            addresses,
-        })
+        let cluster = Some(cluster?.0);
+        Some(RoutingTable { cluster, epoch, replicas, members, ring, change, addresses })
     }
 
-    /// Returns the ring that shards keys over independent nodes.
-    pub(crate) fn from_peers(peers: &[NodeAddr]) -> RoutingTable {
-        let mut members = Vec::new();
-        let mut addresses = BTreeMap::new();
-        for (id, peer) in (1..).map(NodeId).zip(peers) {
-            members.push(Member::new(id, &*peer.name, SHARD_VNODES));
-            addresses.insert(id, peer.address.clone());
-        }
-
-        let ring = Ring::from_members(&members, 1);
+    /// Returns the table of a client that knows no cluster yet.
+    pub(crate) fn empty() -> RoutingTable {
         RoutingTable {
             cluster: None,
             epoch: Epoch(0),
             replicas: 1,
-            members,
-            ring,
+            members: Vec::new(),
+            ring: Ring::from_members(&[], 1),
             change: None,
-            addresses,
+            addresses: BTreeMap::new(),
         }
-    }
-
-    /// Returns true if the members are independent nodes, and only the client knows this ring.
-    pub(crate) fn is_sharded(&self) -> bool {
-        self.cluster.is_none() && !self.members.is_empty()
     }
 
     /// Returns the members whose address is known, sorted by name.
@@ -145,37 +122,9 @@ impl RoutingTable {
     }
 }
 
-/// The virtual nodes of each independent node. With another number, clients would no longer find
-/// the keys that are already stored.
-const SHARD_VNODES: u16 = 128;
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn peers(ports: &[u16]) -> Vec<NodeAddr> {
-        let peer = |port: &u16| NodeAddr {
-            name: port.to_string(),
-            address: format!("127.0.0.1:{port}"),
-            identity: None,
-        };
-        ports.iter().map(peer).collect()
-    }
-
-    #[test]
-    fn peer_order_does_not_affect_placement() {
-        let (one, other) = (
-            RoutingTable::from_peers(&peers(&[8081, 8082, 8083])),
-            RoutingTable::from_peers(&peers(&[8083, 8081, 8082])),
-        );
-        for number in 0..1_000 {
-            let key = Key::new(format!("key{number}")).unwrap();
-            let owner = |table: &RoutingTable| table.locate(&key).replicas;
-            assert_eq!(owner(&one), owner(&other));
-            assert_eq!(owner(&one).len(), 1);
-        }
-        assert_eq!(one.locate(&Key::new("username").unwrap()).replicas, ["8082"]);
-    }
 
     #[test]
     fn ring_page_is_validated() {

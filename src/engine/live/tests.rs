@@ -145,7 +145,7 @@ fn connect(peers: &[&str]) -> Result<LiveClient, Error> {
     let config =
         ClientSettings { peers, timeout: Duration::from_millis(400), restart_command: "start" };
     let mut client = LiveClient::new(config);
-    client.connect().map(|()| client)
+    client.connect(UndecidedPeers::Join).map(|()| client)
 }
 
 fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
@@ -361,29 +361,24 @@ fn node_with_wrong_identity_is_skipped() {
 }
 
 #[test]
-fn peers_are_one_cluster_or_independent() {
+fn peers_must_share_one_cluster() {
     let peer = |cluster: &str, size: usize| {
         let (listener, address) = Fake::listen();
         let members = [("a", &*address), ("b", "127.0.0.1:1")];
         let page = ring(3, &members[..size]).replace(CLUSTER, &cluster.repeat(16));
         Fake::serve(listener, Box::new(move |request, _| page_for(request, &page))).address
     };
-    let [single, other_single, removed] = ["1", "2", "1"].map(|cluster| peer(cluster, 1));
-    let [member, other_member] = ["3", "4"].map(|cluster| peer(cluster, 2));
+    let [single, removed] = ["1", "1"].map(|cluster| peer(cluster, 1));
+    let member = peer("3", 2);
     let joiner = peer("1", 0);
-    let missing = "127.0.0.1:1";
 
-    let is_sharded = |peers: &[&str]| client(peers).routing.is_sharded();
-    assert!(is_sharded(&[&single, &other_single]));
-    assert!(is_sharded(&[missing, &single]));
-    assert!(!is_sharded(&[&single]));
-    assert!(!is_sharded(&[&single, &joiner]));
-    assert!(!is_sharded(&[&single, &removed]));
-    assert!(!is_sharded(&[missing, &member]));
-    for mixture in [[&*single, &member], [&member, &single], [&member, &other_member]] {
+    assert!(connect(&[&single, &joiner]).is_ok());
+    assert!(connect(&[&single, &removed]).is_ok());
+    for mixture in [[&*single, &member], [&member, &single]] {
         let error = connect(&mixture).unwrap_err();
         assert_eq!(error.code(), "KV-E140");
-        assert!(error.diagnostic().hint.unwrap().ends_with(&format!("--peers {member}`")));
+        let hint = error.diagnostic().hint.unwrap();
+        assert!(hint.contains(&format!("--peers {member} -c \"load ")), "{hint}");
     }
 }
 
@@ -443,7 +438,8 @@ fn only_sent_writes_are_indeterminate() {
     assert_eq!(error.code(), "KV-E145", "{error}");
 
     // Nobody listens there.
-    client.routing = RoutingTable::from_peers(&[contact("x", "127.0.0.1:1")]).into();
+    let page = serde_json::from_str(&ring(0, &[("x", "127.0.0.1:1")])).unwrap();
+    client.routing = RoutingTable::read(&page).unwrap().into();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
     assert!(error.to_string().contains("node x at 127.0.0.1:1 did not respond"), "{error}");

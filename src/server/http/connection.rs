@@ -231,8 +231,8 @@ fn add_isolation_headers(response: &mut Response) {
 async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let mut check = request::check_origin(request.method(), request.uri(), request.headers());
     let is_origin_allowed = check.is_ok();
-    if is_origin_allowed && let Some(identity) = server.identity {
-        check = identity::check(identity, request.headers());
+    if is_origin_allowed && let Some(node) = &server.node {
+        check = identity::check(node, request.headers()).await;
     }
 
     let method = request.method().clone();
@@ -251,8 +251,11 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
     log!(level, "{method} {} {}", uri.path(), response.status().as_u16());
 
     // Do not reveal the node's identity to cross-origin pages.
-    if is_origin_allowed {
-        response.headers_mut().extend(server.identity_headers.iter().cloned());
+    if is_origin_allowed
+        && let Some(node) = &server.node
+        && let Some(identity) = node.borrow().identity()
+    {
+        response.headers_mut().extend(identity.headers());
     }
 
     let hostile_kind = response.extensions().get::<HostileKind>().copied();
@@ -266,9 +269,9 @@ async fn call_within_memory(
     server: &HttpServer,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
-    // On a node (a server with an identity), requests from other nodes have a budget of their own.
+    // On a node, requests from other nodes have a budget of their own.
     let path = request.uri().path();
-    let (memory, max_body) = if path.starts_with("/peer/") && server.identity.is_some() {
+    let (memory, max_body) = if path.starts_with("/peer/") && server.node.is_some() {
         (&server.peer_memory, MAX_PEER_BODY)
     } else if path == "/txn" {
         (&server.client_memory, MAX_TRANSACTION_BODY)

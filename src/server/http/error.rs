@@ -110,6 +110,7 @@ impl HttpError {
             ErrorCode::UnknownNode => StatusCode::NOT_FOUND,
             ErrorCode::NotANumber
             | ErrorCode::NodeExists
+            | ErrorCode::SettingConflict
             | ErrorCode::ChangeInProgress
             | ErrorCode::LastNode => StatusCode::CONFLICT,
             ErrorCode::NoNodes

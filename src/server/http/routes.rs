@@ -23,11 +23,11 @@ use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::command::Hints;
 use crate::command::escape;
 use crate::command::render::json;
-use crate::engine::live::Identity;
 use crate::engine::live::messages::{
-    EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode,
+    Decision, EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, decode, encode,
 };
 use crate::engine::live::transaction::{decode_request, encode_response};
+use crate::engine::live::{Identity, is_node_address};
 use crate::page::{LiveState, PageData, html};
 use crate::server::service::{ClientConnection, Service};
 
@@ -76,6 +76,7 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/keys", get(keys))
         .route("/repair", post(repair))
         .route("/clear", post(clear))
+        .route("/init", post(init))
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
         .route("/peer/frames", post(frames))
@@ -266,6 +267,29 @@ async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Resp
     Ok(json(&app.service.change(AdminCommand::ClearData, client.0).await?))
 }
 
+/// Tells an undecided node to found or join a cluster.
+async fn init<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    let body = request::body(body, MAX_DECISION_BODY, app.limits.body).await?;
+    let decision = decode(&body).map_err(|problem| {
+        let what = format!("the request is invalid ({problem})");
+        HttpError::bad_request(&what, "let `kvsim client` form the cluster")
+    })?;
+    if let Decision::Join { contact, .. } = &decision
+        && !is_node_address(contact)
+    {
+        return Err(Error::NoNodeAddress.into());
+    }
+
+    app.service.decide(decision, client.0).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["after", "limit"])?;
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
@@ -383,3 +407,5 @@ fn json(message: &impl Serialize) -> Response {
 
 /// The number of keys in a page if the request gives no `limit`.
 const DEFAULT_LIMIT: usize = 1_000;
+/// The size limit of a [`Decision`] in bytes. It holds only an address and a cluster ID.
+const MAX_DECISION_BODY: usize = 1 << 10;

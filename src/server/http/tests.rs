@@ -405,6 +405,49 @@ fn wrong_cluster_or_node_returns_421() {
 }
 
 #[test]
+fn undecided_node_refuses_any_cluster() {
+    let server = server();
+    server.fake.phase.send_replace(Phase::Undecided);
+    let reply = server.connect().ask("PUT", "/kv/k", "kvsim-cluster: 0000000000000abc\r\n", b"v");
+    assert_eq!(reply.status, 421);
+    assert_eq!(server.fake.last_call(), "");
+}
+
+/// The leader sends its first messages before the joining node has learned its ID.
+#[test]
+fn joining_node_delays_peer_requests() {
+    let server = server();
+    server.fake.phase.send_replace(Phase::Joining);
+    let idle_receivers = server.fake.phase.receiver_count();
+    let mut peer = server.connect();
+    let request = std::thread::spawn(move || {
+        peer.ask("POST", "/peer/frames", "kvsim-cluster: 0000000000000abc\r\n", b"x").status
+    });
+
+    // The connection holds one receiver, and its waiting request another.
+    wait_until("the request waits", || {
+        server.fake.phase.receiver_count() >= idle_receivers + 2 || request.is_finished()
+    });
+    assert_eq!(server.ask("GET", "/status", "").status, 200);
+    server.fake.phase.send_replace(Phase::Running(fake::IDENTITY));
+    assert_eq!(request.join().unwrap(), 204);
+}
+
+#[test]
+fn init_validates_its_decision() {
+    let server = server();
+    let join = |contact| format!(r#"{{"join": {{"contact": "{contact}", "cluster": null}}}}"#);
+    for wrong in ["", "{}", r#""leave""#, &join("example.org:80")] {
+        assert_eq!(server.ask("POST", "/init", wrong).status, 400, "{wrong}");
+    }
+    assert_eq!(server.fake.last_call(), "");
+
+    assert_eq!(server.ask("POST", "/init", join("127.0.0.1:1")).status, 204);
+    assert_eq!(server.ask("POST", "/init", r#""found""#).status, 204);
+    assert_eq!(server.fake.last_call(), "Found");
+}
+
+#[test]
 fn node_errors_map_to_http_statuses() {
     let server = server();
     for (method, target, status, code) in [

@@ -1,6 +1,6 @@
 //! A node's data directory, whose contents decide how the node starts.
 //!
-//! - Missing or empty: the node joins with `--join`, and otherwise starts a new cluster.
+//! - Missing or empty: the node joins with `--join`, and is otherwise undecided.
 //! - A WAL that names the node as a member: the node returns. It also asks the node of `--join`,
 //!   if given, for its peers' addresses.
 //! - A WAL without the node, because a join was interrupted or aborted: the node joins again.
@@ -13,6 +13,8 @@
 //! The FORMAT file records that the node is a member (`nodes: some`) once its join can no longer be
 //! aborted. A node that joins again gets a new ID and an empty WAL.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use kvsim_core::node::{Node, NodeConfig, Now};
@@ -23,7 +25,9 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::cache::CacheLimit;
-use kvsim_core::storage::directory::{ClockKind, Directory, Manifest, Note, WalSummary};
+use kvsim_core::storage::directory::{
+    ClockKind, Directory, FORMAT, LockedDir, Manifest, Note, WalSummary,
+};
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::storage::store::StoreOptions;
 use kvsim_core::storage::wal::{Wal, WalOptions};
@@ -53,6 +57,26 @@ pub struct NodeDir {
 }
 
 impl NodeDir {
+    /// Returns true if the node has a complete data directory. Creates none.
+    ///
+    /// # Errors
+    /// The directory has other files, or another process is creating it. A new node reports that at
+    /// once, and not only when it founds or joins a cluster.
+    pub fn exists(settings: &NodeSettings) -> Result<bool, StorageError> {
+        let Some(path) = &settings.data_dir else { return Ok(false) };
+        if path.join(FORMAT).exists() {
+            return Ok(true);
+        }
+        let is_empty = match fs::read_dir(path) {
+            Ok(mut entries) => entries.next().is_none(),
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        };
+        if !is_empty {
+            LockedDir::lock(path)?;
+        }
+        Ok(false)
+    }
+
     /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new
     /// cluster.
     pub fn open(

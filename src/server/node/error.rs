@@ -19,9 +19,9 @@ pub enum NodeError {
     OwnAddress { address: String },
     /// The cluster refuses the join.
     Refused(Diagnostic),
-    /// A process without data has a member's name. It may be that member, having lost its
-    /// directory.
-    NameTaken { name: String, address: String },
+    /// A process without data has a member's name. It may be that member, in the wrong directory or
+    /// having lost its data.
+    NameTaken { name: String, address: String, is_ephemeral: bool },
     /// The directory belongs to a node that was removed.
     HasLeft { name: String, directory: String },
     /// Neither the WAL nor the saved addresses identify the directory's member.
@@ -56,18 +56,25 @@ impl NodeError {
                 ErrorCode::NoAnswer,
                 format!("no node responds at {address} ({why})"),
             )
-            .hint("start it first, or omit `--join` to start a new cluster"),
+            .hint("start it first, then try again"),
             Self::OwnAddress { address } => Diagnostic::new(
                 ErrorCode::NoAnswer,
                 format!("`--join {address}` is this node's own address"),
             )
             .hint("give the address of a running node, or omit `--join` to start a new cluster"),
             Self::Refused(diagnostic) => diagnostic.clone(),
-            Self::NameTaken { name, address } => {
+            Self::NameTaken { name, address, is_ephemeral } => {
                 let message = format!("the cluster already has a node named '{name}'");
+                let remedy = if *is_ephemeral {
+                    format!("remove it with `removenode {name} --force`, so that it can join anew")
+                } else {
+                    format!(
+                        "give it the `--data-dir` that has its files, or rebuild it with \
+                         `--recover prefix --join {address}`"
+                    )
+                };
                 Diagnostic::new(ErrorCode::NodeExists, message).hint(format!(
-                    "choose another name with `--id`, or, if that node has lost its files, \
-                     rebuild it with `--recover prefix --join {address}`"
+                    "if this is that node, {remedy}; otherwise choose another name with `--id`"
                 ))
             }
             Self::HasLeft { name, directory } => {

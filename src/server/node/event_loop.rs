@@ -13,10 +13,10 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 
 use log::warn;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::changes::PendingChanges;
 pub use self::changes::{RpcReply, no_leader};
@@ -38,8 +38,9 @@ use super::NodeError;
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
 use super::peers::{BATCH_BYTES, Peers};
-use crate::engine::live::Identity;
-use crate::engine::live::messages::ClusterId;
+use crate::engine::live::messages::{ClusterId, Decision};
+use crate::engine::live::{FOUNDER, Identity};
+use crate::server::service::ClientConnection;
 
 /// An input to the event loop. A permit holds its share of the queue's
 /// [`ByteBudget`](crate::server::limits::ByteBudget).
@@ -50,6 +51,15 @@ pub enum NodeInput {
     Request(QueuedRequest, OwnedSemaphorePermit),
     /// A rare task, such as a status page or an RPC.
     Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
+    /// A request to found or join a cluster. Only an undecided process acts on it.
+    Decide(QueuedDecision),
+}
+
+/// A [`Decision`] that waits to be carried out.
+pub struct QueuedDecision {
+    pub decision: Decision,
+    pub client: ClientConnection,
+    pub reply: oneshot::Sender<Result<(), Error>>,
 }
 
 /// The reason for a node's exit.
@@ -75,7 +85,6 @@ pub struct NodeLoop {
     is_member: bool,
     peers: Peers,
     clock: MonotonicClock,
-    inputs: Receiver<NodeInput>,
     /// The time at which the addresses are next sent to all peers.
     announce_at: Time,
     /// The nodes that were out of the ring at the last announcement.
@@ -87,15 +96,9 @@ pub struct NodeLoop {
 
 impl NodeLoop {
     /// Opens node `id`, which advertises `address`. Without an ID, it founds a new cluster.
-    ///
-    /// Also returns the sending end of its queue. The node stops when all senders are dropped.
-    pub fn open(
-        dir: NodeDir,
-        id: Option<NodeId>,
-        address: &str,
-    ) -> Result<(NodeLoop, SyncSender<NodeInput>), NodeError> {
+    pub fn open(dir: NodeDir, id: Option<NodeId>, address: &str) -> Result<NodeLoop, NodeError> {
         let is_founder = id.is_none();
-        let me = id.unwrap_or(NodeId(1));
+        let me = id.unwrap_or(FOUNDER);
         let clock = MonotonicClock::start();
         let now = Now::new(clock.now(), wall_clock());
 
@@ -123,7 +126,6 @@ impl NodeLoop {
         // If this fails, the peers send their addresses again.
         let _ = dir.save_addresses(&addresses);
 
-        let (sender, inputs) = sync_channel(MAX_INPUTS);
         let mut event_loop = NodeLoop {
             node,
             dir,
@@ -134,7 +136,6 @@ impl NodeLoop {
             is_member: false,
             peers,
             clock,
-            inputs,
             announce_at: Time(0),
             removed: BTreeSet::new(),
             left_at: None,
@@ -143,7 +144,7 @@ impl NodeLoop {
         // Nodes listen on this machine only, so they all read the same clock.
         event_loop.node.share_clock();
         event_loop.update_membership();
-        Ok((event_loop, sender))
+        Ok(event_loop)
     }
 
     /// Returns the cluster ID and the node ID.
@@ -169,14 +170,14 @@ impl NodeLoop {
     }
 
     /// Runs until the node is stopped or leaves the ring, then fsyncs and closes its WAL.
-    pub fn run(mut self) -> Result<NodeExit, Error> {
+    pub fn run(mut self, inputs: &Receiver<NodeInput>) -> Result<NodeExit, Error> {
         // A node that is alone has no leader to wait for.
         if matches!(&*self.topology().nodes(), [only] if only.id == self.me()) {
             self.node.hurry(&self.now());
         }
 
         loop {
-            self.receive_inputs();
+            self.receive_inputs(inputs);
             let now = self.now();
             if self.node.wake_at() <= now.monotonic {
                 self.node.on_time(&now);
@@ -265,11 +266,11 @@ impl NodeLoop {
     }
 
     /// Waits for an input or the node's next timer, then handles a batch of queued inputs.
-    fn receive_inputs(&mut self) {
+    fn receive_inputs(&mut self, inputs: &Receiver<NodeInput>) {
         let wake_at = self.node.wake_at().min(self.announce_at);
         let wait = wake_at.since(self.now().monotonic);
         let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
-        match self.inputs.recv_timeout(wait.min(max_wait).into()) {
+        match inputs.recv_timeout(wait.min(max_wait).into()) {
             Ok(input) => self.on_input(input),
             Err(RecvTimeoutError::Timeout) => return,
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
@@ -277,7 +278,7 @@ impl NodeLoop {
 
         // Batch further inputs into one group commit. The limit keeps a flood from starving it.
         for _ in 0..MAX_INPUTS_PER_COMMIT {
-            let Ok(input) = self.inputs.try_recv() else { return };
+            let Ok(input) = inputs.try_recv() else { return };
             self.on_input(input);
         }
     }
@@ -296,6 +297,8 @@ impl NodeLoop {
             }
             NodeInput::Request(request, _permit) => self.on_request(request),
             NodeInput::Run(task) => task(self),
+            // A node never changes its cluster.
+            NodeInput::Decide(queued) => _ = queued.reply.send(Ok(())),
         }
     }
 
@@ -458,8 +461,6 @@ impl NodeFacts for NodeLoop {
     }
 }
 
-/// The capacity of the queue of inputs.
-const MAX_INPUTS: usize = 65_536;
 const MAX_INPUTS_PER_COMMIT: usize = 1_024;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a removed node keeps listening, unless it leads its own removal.

@@ -1,36 +1,74 @@
-//! The HTTP server's handle to a running node. It queues each request for the event loop, and
-//! awaits the response.
+//! The HTTP server's handle to the node. It queues each request for the event loop, and awaits the
+//! response. Until the event loop runs, an [`EmptyNode`] responds instead.
 
-use std::sync::mpsc::SyncSender;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use kvsim_core::node::NodeOutage;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::protocol::wire::{Frames, PeerAddr};
-use kvsim_core::types::{Duration, Key, NodeId};
+use kvsim_core::types::{Duration, Epoch, Key, NodeId};
 use kvsim_sim::api::recording::Recording;
 use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
-use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
+use super::empty_node::EmptyNode;
+use super::event_loop::{NodeInput, NodeLoop, QueuedDecision, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
 use crate::engine::live::messages::{
-    MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
+    Decision, MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
 };
-use crate::engine::live::{Identity, never_connected};
+use crate::engine::live::{Identity, is_node_address, never_connected};
 use crate::server::limits::ByteBudget;
-use crate::server::service::{ClientConnection, KeyListing, Service};
+use crate::server::service::{ClientConnection, KeyListing, Phase, Service};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
 pub struct NodeHandle {
-    pub identity: Identity,
+    pub phase: watch::Sender<Phase>,
     pub inputs: SyncSender<NodeInput>,
     budget: ByteBudget,
+    empty: Arc<EmptyNode>,
 }
 
 impl NodeHandle {
-    pub fn new(identity: Identity, inputs: SyncSender<NodeInput>) -> NodeHandle {
-        NodeHandle { identity, inputs, budget: ByteBudget::new(MAX_QUEUED_BYTES) }
+    /// Returns the handle of a process that is starting, and the receiving end of its queue.
+    pub fn new(empty: EmptyNode) -> (NodeHandle, Receiver<NodeInput>) {
+        let (sender, receiver) = sync_channel(MAX_INPUTS);
+        let handle = NodeHandle {
+            phase: watch::Sender::new(Phase::Starting),
+            inputs: sender,
+            budget: ByteBudget::new(MAX_QUEUED_BYTES),
+            empty: Arc::new(empty),
+        };
+        (handle, receiver)
+    }
+
+    fn current_phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    /// Returns the node's identity, or E203 if the event loop does not run.
+    fn running(&self) -> Result<Identity, Error> {
+        match self.current_phase() {
+            Phase::Running(identity) => Ok(identity),
+            Phase::Starting | Phase::Joining => Err(NodeOutage::Joining.into()),
+            Phase::Undecided => {
+                let message = format!("node {} is not in a cluster yet", self.empty.name);
+                let error = Diagnostic::new(ErrorCode::Unavailable, message)
+                    .hint("use a node of a cluster, or form one with `kvsim client`");
+                Err(Error::External(error))
+            }
+        }
+    }
+
+    /// Makes the node found a cluster if it is undecided.
+    async fn found_if_undecided(&self, client: &ClientConnection) -> Result<(), Error> {
+        if self.current_phase() == Phase::Undecided {
+            self.decide(Decision::Found, client.clone()).await?;
+        }
+        Ok(())
     }
 
     /// Asks the node to stop gracefully, if it still runs.
@@ -64,20 +102,28 @@ impl NodeHandle {
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
     async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<RpcResponse, Error> {
+        let me = self.running()?;
         let request = rpc.request.clone();
         let answer = self.queue(|node, reply| node.on_rpc(request, client, reply))?;
         let Ok(result) = answer.await else { return Err(unanswered("the node has stopped")) };
         match result? {
             RpcReply::Done(response) => Ok(response),
-            RpcReply::Redirect(leader) if rpc.forwards == 0 => self.forward(rpc, leader).await,
+            RpcReply::Redirect(leader) if rpc.forwards == 0 => {
+                self.forward(rpc, me.cluster, leader).await
+            }
             // Two nodes that each consider the other the leader would otherwise loop.
             RpcReply::Redirect(_) => Err(no_leader("the leader changed during the request")),
         }
     }
 
-    /// Forwards an RPC to the leader, and awaits its response.
-    async fn forward(&self, rpc: Rpc, leader: PeerAddr) -> Result<RpcResponse, Error> {
-        let identity = Identity { node: Some(leader.node), ..self.identity };
+    /// Forwards an RPC to the leader of `cluster`, and awaits its response.
+    async fn forward(
+        &self,
+        rpc: Rpc,
+        cluster: u64,
+        leader: PeerAddr,
+    ) -> Result<RpcResponse, Error> {
+        let identity = Identity { cluster, node: Some(leader.node) };
         let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
 
@@ -141,8 +187,13 @@ impl Service for NodeHandle {
         client: ClientConnection,
     ) -> Result<OpReport, Error> {
         let is_read = !request.action.is_write();
-        let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
+        if is_read && self.current_phase() == Phase::Undecided {
+            return EmptyNode::read(&request);
+        }
+        self.found_if_undecided(&client).await?;
+        self.running()?;
 
+        let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
         let (reply, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, timeout, client, reply };
         self.inputs.try_send(NodeInput::Request(queued, permit)).map_err(|_| OVERLOADED)?;
@@ -158,26 +209,45 @@ impl Service for NodeHandle {
     }
 
     async fn status(&self) -> Result<StatusPage, Error> {
-        self.inspect(NodeLoop::status_page).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(NodeLoop::status_page).await,
+            phase => Ok(self.empty.status_page(phase)),
+        }
     }
 
     async fn ring(&self) -> Result<RingPage, Error> {
-        self.inspect(NodeLoop::ring_page).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(NodeLoop::ring_page).await,
+            _ => Ok(self.empty.ring_page()),
+        }
     }
 
     async fn members(&self) -> Result<MembersPage, Error> {
-        self.inspect(NodeLoop::members_page).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(NodeLoop::members_page).await,
+            _ => Ok(MembersPage { epoch: Epoch(0), members: Vec::new() }),
+        }
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
-        self.inspect(NodeLoop::snapshot).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(NodeLoop::snapshot).await,
+            _ => Ok(self.empty.snapshot()),
+        }
     }
 
     async fn metrics(&self) -> Result<String, Error> {
-        self.inspect(NodeLoop::metrics).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(NodeLoop::metrics).await,
+            _ => Ok(String::new()),
+        }
     }
 
     async fn health(&self) -> Result<(), Error> {
+        if self.current_phase() == Phase::Undecided {
+            return Ok(());
+        }
+        self.running()?;
         match self.inspect(NodeLoop::outage).await? {
             Some(outage) => Err(outage.into()),
             None => Ok(()),
@@ -189,7 +259,10 @@ impl Service for NodeHandle {
         after: Option<Key>,
         limit: usize,
     ) -> Result<(Vec<KeyListing>, bool), Error> {
-        self.inspect(move |node| node.keys(after.as_ref(), limit)).await
+        match self.current_phase() {
+            Phase::Running(_) => self.inspect(move |node| node.keys(after.as_ref(), limit)).await,
+            _ => Ok((Vec::new(), false)),
+        }
     }
 
     async fn change(
@@ -200,8 +273,15 @@ impl Service for NodeHandle {
         self.call(Rpc::new(RpcRequest::Change(change)), client).await
     }
 
-    fn identity(&self) -> Identity {
-        self.identity
+    async fn decide(&self, decision: Decision, client: ClientConnection) -> Result<(), Error> {
+        let (reply, result) = oneshot::channel();
+        let queued = QueuedDecision { decision, client, reply };
+        self.inputs.try_send(NodeInput::Decide(queued)).map_err(|_| OVERLOADED)?;
+        result.await.map_err(|_| OVERLOADED)?
+    }
+
+    fn phase(&self) -> watch::Receiver<Phase> {
+        self.phase.subscribe()
     }
 
     async fn receive_frames(&self, bytes: Vec<u8>) -> bool {
@@ -214,12 +294,20 @@ impl Service for NodeHandle {
     }
 
     async fn receive_rpc(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
-        let rpc =
+        let rpc: Rpc =
             decode(&body).map_err(|why| no_leader(&format!("the request is invalid ({why})")))?;
+        if let RpcRequest::Join { address, .. } = &rpc.request {
+            if !is_node_address(address) {
+                return Err(Error::NoNodeAddress);
+            }
+            self.found_if_undecided(&client).await?;
+        }
         Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())
     }
 }
 
+/// The capacity of the queue of inputs.
+const MAX_INPUTS: usize = 65_536;
 const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
 const LEADER_POLL: std::time::Duration = std::time::Duration::from_millis(500);
 

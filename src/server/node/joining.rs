@@ -6,20 +6,21 @@
 //! |---|---|
 //! | none, with `--join` and `--recover` | reclaims its ID if its name is a member's, else joins |
 //! | none, with `--join` | joins, and gets an ID |
-//! | none, with neither flag | founds a cluster |
+//! | none, with neither flag | is undecided, until it gets a [`Decision`] |
 //! | a member's | restarts under the ID in its WAL |
-//! | left by an unfinished join | joins again, and gets a new ID |
+//! | left by an unfinished join | joins the same cluster again, and gets a new ID |
 
+use std::collections::BTreeSet;
 use std::sync::mpsc::channel;
 use std::thread;
 
 use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::directory::FORMAT;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, NodeId, Time, check_new_name};
 use kvsim_sim::api::{Error, ErrorCode};
 use log::{info, warn};
+use tokio::sync::watch;
 
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
@@ -28,65 +29,237 @@ use super::handle::NodeHandle;
 use super::rpc::RpcError;
 use super::{NodeError, NodeSettings};
 use crate::engine::live::Identity;
-use crate::engine::live::messages::{JoinResponse, Rpc, RpcRequest};
+use crate::engine::live::messages::{ClusterId, Decision, JoinResponse, Rpc, RpcRequest};
+use crate::server::service::Phase;
 
-/// Opens the data directory, and returns it with the node's ID, or with `None` if the node founds a
-/// new cluster.
-///
-/// The node listens at `address`. If it `rejoins` after an aborted join, the ID in its WAL is
-/// ignored.
-pub fn find_identity(
-    settings: &NodeSettings,
-    address: &str,
-    rejoins: bool,
-) -> Result<(NodeDir, Option<NodeId>), NodeError> {
-    let mut has_dir = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+/// A process that is looking for its identity.
+pub struct Startup<'a> {
+    pub settings: &'a NodeSettings,
+    /// The address at which the other nodes reach this one.
+    pub address: &'a str,
+    /// Tells the HTTP server when a join begins.
+    pub phase: &'a watch::Sender<Phase>,
+    /// True after an aborted join. The ID in the WAL is then ignored.
+    pub rejoins: bool,
+}
 
-    // With `--recover` but no directory, ask the cluster whether this node is a member.
-    if !has_dir && settings.config.recover_prefix {
-        let Some(contact) = &settings.flags.join else {
-            // Founding a cluster here would accidentally create a second one that acknowledges
-            // writes.
-            return Err(NodeError::NothingToRecover { directory: settings.location() });
+/// An open data directory, and the node's ID. A node that founds a new cluster has no ID yet.
+pub type Identified = (NodeDir, Option<NodeId>);
+
+impl Startup<'_> {
+    /// Opens the node's data directory. Returns `None` for a new node, which has none.
+    pub fn open_existing(&self) -> Result<Option<Identified>, NodeError> {
+        let Startup { settings, address, .. } = *self;
+        let mut has_dir = NodeDir::exists(settings)?;
+
+        // With `--recover` but no directory, ask the cluster whether this node is a member.
+        if !has_dir && settings.config.recover_prefix {
+            let Some(contact) = &settings.flags.join else {
+                // A write would otherwise found a second cluster by accident.
+                return Err(NodeError::NothingToRecover { directory: settings.location() });
+            };
+            has_dir = reclaim_identity(settings, contact, address)?;
+        }
+        if !has_dir {
+            check_new_name(&settings.name()).map_err(Error::from)?;
+            return Ok(None);
+        }
+        self.reopen().map(Some)
+    }
+
+    /// Carries out the `decision` of a new node, and creates its data directory.
+    pub fn create(&self, decision: &Decision) -> Result<Identified, NodeError> {
+        // Another process may have used the directory while this one was undecided.
+        if NodeDir::exists(self.settings)? {
+            return self.reopen();
+        }
+        let Decision::Join { contact, cluster } = decision else {
+            return self.found(NodeDir::open(self.settings, None)?);
         };
-        has_dir = reclaim_identity(settings, contact, address)?;
-    }
-    if !has_dir {
-        check_new_name(&settings.name()).map_err(Error::from)?;
-    }
 
-    // A new directory takes its settings from the cluster, so the join comes first.
-    if !has_dir && let Some(contact) = settings.flags.join.clone() {
-        let response = join(settings, &[contact], None, address)?;
-        let dir = NodeDir::open(settings, Some(&response))?;
+        // A new directory takes its settings from the cluster, so the join comes first.
+        let response = self.join_as_new(contact, *cluster)?;
+        let dir = NodeDir::open(self.settings, Some(&response))?;
         save_cluster_addresses(&dir, &response)?;
-        return Ok((dir, Some(response.number)));
+        Ok((dir, Some(response.number)))
     }
 
-    let dir = NodeDir::open(settings, None)?;
-    let addresses = dir.load_addresses()?;
-    let others = addresses.0.values().map(|peer| &peer.address).filter(|other| *other != address);
-    let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
+    /// Opens a directory that exists, and joins again if it is from an unfinished join.
+    fn reopen(&self) -> Result<Identified, NodeError> {
+        let Startup { settings, address, rejoins, .. } = *self;
+        let dir = NodeDir::open(settings, None)?;
+        let addresses = dir.load_addresses()?;
+        let saved = addresses.0.values().map(|peer| &peer.address);
+        let others = saved.filter(|other| *other != address);
+        let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
 
-    // A member restarts under its ID.
-    if !rejoins && let Some(id) = dir.id {
-        find_peers(&dir, addresses, contacts, id, address)?;
-        return Ok((dir, Some(id)));
+        // A member restarts under its ID.
+        if !rejoins && let Some(id) = dir.id {
+            find_peers(&dir, addresses, contacts, id, address)?;
+            return Ok((dir, Some(id)));
+        }
+
+        // The directory has a cluster ID, but nothing shows that this cluster has any node.
+        if !dir.has_wal && contacts.is_empty() {
+            return self.found(dir);
+        }
+
+        // The directory is from an unfinished join. The node gets a new ID, and starts empty.
+        let response = self.join_again(&dir, &contacts)?;
+        if dir.has_wal {
+            dir.directory.remove_node(&dir.name)?;
+        }
+        save_cluster_addresses(&dir, &response)?;
+        Ok((dir, Some(response.number)))
     }
 
-    // A directory without a WAL and without contacts is as good as new.
-    if !has_dir || (!dir.has_wal && contacts.is_empty()) {
-        info!("starting a new cluster; to add a node, run `kvsim node PORT --join {address}`");
-        return Ok((dir, None));
+    /// Prepares the directory for the first node of a new cluster.
+    fn found(&self, dir: NodeDir) -> Result<Identified, NodeError> {
+        // A join that was killed before the directory was complete may have left addresses.
+        dir.save_addresses(&AddressBook::default())?;
+        info!(
+            "founding a new cluster; to add a node, run `kvsim node PORT --join {}`",
+            self.address
+        );
+        Ok((dir, None))
     }
 
-    // The directory is from an unfinished join. The node gets a new ID, and starts empty.
-    let response = join(settings, &contacts, Some(&dir), address)?;
-    if dir.has_wal {
-        dir.directory.remove_node(&dir.name)?;
+    /// Asks `contact` to add this new node, retrying until the join starts, is rejected, or times
+    /// out.
+    fn join_as_new(
+        &self,
+        contact: &str,
+        cluster: Option<ClusterId>,
+    ) -> Result<JoinResponse, NodeError> {
+        let name = self.settings.name();
+        let cluster = cluster.map(|cluster| Identity { cluster: cluster.0, node: None });
+        let mut attempts = self.begin_join(&name, cluster);
+
+        loop {
+            let error = match attempts.send(contact) {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+
+            // A member has this exact name, so it may be this node. Check that after any refusal,
+            // because a cluster that misses this node may be unable to elect a leader.
+            if matches!(error, RpcError::Refused(_))
+                && matches!(find_member(contact, &name), Ok(Some(_)))
+            {
+                let is_ephemeral = self.settings.data_dir.is_none();
+                return Err(NodeError::NameTaken { name, address: contact.into(), is_ephemeral });
+            }
+
+            let timeout = match &error {
+                // Without `--join`, a client waits for this node, maybe to remove the lost voters.
+                RpcError::Refused(refusal)
+                    if refusal.code == Some(ErrorCode::NoLeader)
+                        && self.settings.flags.join.is_none() =>
+                {
+                    ELECTION_TIMEOUT
+                }
+                RpcError::Refused(_) | RpcError::Malformed(_) => JOIN_TIMEOUT,
+                RpcError::Transport(_) | RpcError::OtherNode => CONTACT_TIMEOUT,
+            };
+            if !is_transient(&error) || attempts.clock.elapsed() >= timeout {
+                return Err(join_error(error, contact));
+            }
+            attempts.pause(contact, &error);
+        }
     }
-    save_cluster_addresses(&dir, &response)?;
-    Ok((dir, Some(response.number)))
+
+    /// Asks the `contacts` to add this node to the cluster of its directory.
+    ///
+    /// There is no timeout. The node can be in no other cluster, so like a member it waits for the
+    /// others, in whatever order they are started.
+    fn join_again(&self, dir: &NodeDir, contacts: &[String]) -> Result<JoinResponse, NodeError> {
+        let cluster = Identity { cluster: dir.cluster(), node: None };
+        let mut attempts = self.begin_join(&dir.name, Some(cluster));
+
+        for contact in contacts.iter().cycle() {
+            match attempts.send(contact) {
+                Ok(response) => return Ok(response),
+                Err(RpcError::OtherNode) if self.settings.flags.join.as_ref() == Some(contact) => {
+                    let directory = self.settings.location();
+                    return Err(NodeError::OtherCluster { address: contact.clone(), directory });
+                }
+                Err(error) if is_transient(&error) => attempts.pause(contact, &error),
+                Err(error) => return Err(join_error(error, contact)),
+            }
+        }
+        // There are no contacts.
+        Err(NodeError::NoIdentity {
+            name: dir.name.to_string(),
+            directory: self.settings.location(),
+        })
+    }
+
+    /// Prepares the request to join `cluster` under `name`. Without a cluster, any will do.
+    fn begin_join(&self, name: &str, cluster: Option<Identity>) -> JoinAttempts {
+        self.phase.send_replace(Phase::Joining);
+        let rpc = Rpc::new(RpcRequest::Join {
+            name: name.to_owned(),
+            address: self.address.to_owned(),
+            replicas: self.settings.replicas,
+            vnodes: self.settings.vnodes,
+        });
+        JoinAttempts { rpc, cluster, clock: MonotonicClock::start(), logged: BTreeSet::new() }
+    }
+}
+
+/// A request to join, which may have to be sent many times.
+struct JoinAttempts {
+    rpc: Rpc,
+    cluster: Option<Identity>,
+    /// Started at the first attempt.
+    clock: MonotonicClock,
+    /// The reasons for a retry that were logged already.
+    logged: BTreeSet<String>,
+}
+
+impl JoinAttempts {
+    fn send(&self, contact: &str) -> Result<JoinResponse, RpcError> {
+        self.rpc.send(contact, self.cluster)
+    }
+
+    /// Waits before the next attempt, after `contact` has failed with `error`.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only trying again can find out when the cluster is ready"
+    )]
+    fn pause(&mut self, contact: &str, error: &RpcError) {
+        let why = match error {
+            RpcError::Refused(refusal) => format!("{contact} responded: {}", refusal.message),
+            _ => format!("{contact} does not respond ({error})"),
+        };
+        if self.logged.insert(why.clone()) {
+            info!("retrying the join, because {why}");
+        }
+        thread::sleep(RETRY_DELAY);
+    }
+}
+
+/// Returns true if a later attempt to join may succeed.
+fn is_transient(error: &RpcError) -> bool {
+    match error {
+        RpcError::Refused(refusal) => {
+            refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code))
+        }
+        RpcError::Transport(_) | RpcError::OtherNode => true,
+        RpcError::Malformed(_) => false,
+    }
+}
+
+/// Returns the error with which a node gives up on `contact`.
+fn join_error(error: RpcError, contact: &str) -> NodeError {
+    match error {
+        // Omit "Nothing was changed" from the error, because a joining node has no data.
+        RpcError::Refused(refusal) => NodeError::Refused(refusal.unchanged_if(false)),
+        RpcError::Malformed(problem) => NodeError::Refused(problem),
+        RpcError::Transport(_) | RpcError::OtherNode => {
+            NodeError::NoContact { address: contact.to_owned(), why: error.to_string() }
+        }
+    }
 }
 
 /// Replaces the saved addresses with the valid ones from a join's `response`.
@@ -102,10 +275,8 @@ fn reclaim_identity(
     contact: &str,
     address: &str,
 ) -> Result<bool, NodeError> {
-    let member = find_member(contact, &settings.name()).map_err(|error| NodeError::NoContact {
-        address: contact.to_owned(),
-        why: error.to_string(),
-    })?;
+    let member =
+        find_member(contact, &settings.name()).map_err(|error| join_error(error, contact))?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
@@ -226,8 +397,8 @@ fn is_running_at(address: &str, node: Identity) -> bool {
 /// The contact may have been down when this node started. If all peers have moved, it is the only
 /// way to find them.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
-pub fn poll_contact(contact: &str, node: &NodeHandle) {
-    let cluster = Identity { node: None, ..node.identity };
+pub fn poll_contact(contact: &str, cluster: u64, node: &NodeHandle) {
+    let cluster = Identity { cluster, node: None };
     let peers = loop {
         match request_addresses(contact, cluster) {
             Ok(peers) => break peers,
@@ -241,74 +412,6 @@ pub fn poll_contact(contact: &str, node: &NodeHandle) {
     _ = node.inputs.send(NodeInput::Run(Box::new(move |node| node.merge_addresses(&peers))));
 }
 
-/// Asks the contacts to add this node, retrying until the join starts, is rejected, or times out.
-///
-/// A node that has a directory already joins only that directory's cluster.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "only trying again can find out when the cluster is ready"
-)]
-fn join(
-    settings: &NodeSettings,
-    contacts: &[String],
-    dir: Option<&NodeDir>,
-    own_address: &str,
-) -> Result<JoinResponse, NodeError> {
-    let name = match dir {
-        Some(dir) => dir.name.to_string(),
-        None => settings.name(),
-    };
-    let rpc = Rpc::new(RpcRequest::Join { name: name.clone(), address: own_address.to_owned() });
-    let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
-    let clock = MonotonicClock::start();
-    // Only a node that is about to create its directory can be a member that has lost it.
-    let can_rebuild = dir.is_none() && settings.data_dir.is_some();
-
-    loop {
-        // The error of the last contact; `None` if that contact only asked for a retry.
-        let mut last_error = None;
-        for address in contacts.iter().cloned() {
-            let refusal = match rpc.send(&address, cluster) {
-                Ok(response) => return Ok(response),
-                // Omit "Nothing was changed" from the error, because a joining node has no data.
-                Err(RpcError::Refused(refusal)) => refusal.unchanged_if(false),
-                Err(RpcError::Malformed(problem)) => return Err(NodeError::Refused(problem)),
-                Err(RpcError::OtherNode) => {
-                    let directory = settings.location();
-                    last_error = Some(NodeError::OtherCluster { address, directory });
-                    continue;
-                }
-                Err(error @ RpcError::Transport(_)) => {
-                    last_error = Some(NodeError::NoContact { address, why: error.to_string() });
-                    continue;
-                }
-            };
-
-            // A member has this exact name, so it may be this node. The error says how to rebuild.
-            if can_rebuild
-                && refusal.code == Some(ErrorCode::NodeExists)
-                && matches!(find_member(&address, &name), Ok(Some(_)))
-            {
-                return Err(NodeError::NameTaken { name, address });
-            }
-
-            let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
-            if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
-                return Err(NodeError::Refused(refusal));
-            }
-            info!("retrying the join, because {address} responded: {refusal}");
-            last_error = None;
-        }
-
-        if let Some(error) = last_error
-            && clock.elapsed() >= CONTACT_TIMEOUT
-        {
-            return Err(error);
-        }
-        thread::sleep(RETRY_DELAY);
-    }
-}
-
 /// Transient errors: there is no leader yet, or the ring is changing.
 const TRANSIENT_CODES: [ErrorCode; 4] = [
     ErrorCode::NodeState,
@@ -316,9 +419,11 @@ const TRANSIENT_CODES: [ErrorCode; 4] = [
     ErrorCode::NoLeader,
     ErrorCode::ChangeInProgress,
 ];
-/// How long a joining node waits for an election or another ring change.
+/// How long a new node waits for an election or another ring change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
-/// The longest wait for a contact that does not answer.
+/// How long a node waits for an election if a client has told it to join.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a new node waits for a contact that does not answer.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
 /// The number of probes for a duplicate process at the node's previous address.

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::text;
-use crate::processes::world::free_port;
+use crate::processes::world::{Node, put};
 
 #[test]
 fn closed_terminal_stops_a_node_gracefully() {
@@ -45,19 +45,16 @@ pub(super) fn undo_nohup() {
     drop(runtime.block_on(async { signal(SignalKind::hangup()) }).unwrap());
 }
 
-/// Starts a node through the program `launcher`, and waits until it listens.
+/// Starts a node through the program `launcher`, and writes a key to it.
 fn start_node(launcher: &str, folder: &Path) -> Child {
+    let address = Node::new();
     let mut command = Command::new(launcher);
-    command.args([
-        env!("CARGO_BIN_EXE_kvsim"),
-        "node",
-        &free_port().to_string(),
-        "--data-dir",
-        "d",
-    ]);
+    command.args([env!("CARGO_BIN_EXE_kvsim"), "node", &address.port.to_string()]);
+    command.args(["--timeout", "10s"]);
     command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut node = command.env_remove("RUST_LOG").spawn().unwrap();
     let mut lines = BufReader::new(node.stdout.as_mut().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().starts_with("listening on")));
+    assert_eq!(put(address, "apple", "red"), 200);
     node
 }

@@ -2,10 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
+use std::process::{Child, ChildStdin, Command, Output, Stdio};
+use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -13,16 +15,17 @@ use expectrl::{Eof, Expect, Session};
 use kvsim_core::types::rng::Rng;
 use serde_json::Value as Json;
 
+use crate::cities::cities;
 use crate::cli::{self, bank};
 use crate::processes::world::{self, Node, World, wait_until};
 
 /// `--peers` of these nodes.
-fn peers(nodes: &[Node]) -> String {
+pub(super) fn peers(nodes: &[Node]) -> String {
     nodes.iter().map(|node| node.address()).collect::<Vec<_>>().join(",")
 }
 
 /// A client of these nodes, with patience: a machine with much else to do is slow.
-fn client(nodes: &[Node], flags: &[&str]) -> Command {
+pub(super) fn client(nodes: &[Node], flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.args(["client", "--peers", &peers(nodes)]).args(flags);
     if !flags.contains(&"--timeout") {
@@ -33,12 +36,12 @@ fn client(nodes: &[Node], flags: &[&str]) -> Command {
     command
 }
 
-fn run(nodes: &[Node], commands: &str, flags: &[&str]) -> Output {
+pub(super) fn run(nodes: &[Node], commands: &str, flags: &[&str]) -> Output {
     client(nodes, flags).args(["-c", commands]).output().expect("the program")
 }
 
 /// Its objects on standard output.
-fn json(nodes: &[Node], commands: &str, flags: &[&str]) -> Vec<Json> {
+pub(super) fn json(nodes: &[Node], commands: &str, flags: &[&str]) -> Vec<Json> {
     cli::objects(&run(nodes, commands, &[flags, &["--format", "json"]].concat()).stdout)
 }
 
@@ -54,7 +57,7 @@ fn primary(nodes: &[Node], key: &str, flags: &[&str]) -> String {
 pub(super) struct Talk {
     child: Child,
     input: Option<ChildStdin>,
-    output: BufReader<ChildStdout>,
+    output: Receiver<String>,
     asides: JoinHandle<String>,
 }
 
@@ -73,7 +76,9 @@ impl Talk {
             asides.read_to_string(&mut text).unwrap();
             text
         });
-        let output = BufReader::new(child.stdout.take().unwrap());
+        let (sender, output) = channel();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+        thread::spawn(move || lines.try_for_each(|line| sender.send(line)));
         Talk { input: child.stdin.take(), child, output, asides }
     }
 
@@ -83,9 +88,9 @@ impl Talk {
 
     pub(super) fn ask(&mut self, line: &str) -> Json {
         self.send(line);
-        let mut answer = String::new();
-        self.output.read_line(&mut answer).unwrap();
-        cli::parsed(&answer)
+        // A command that fails prints only to standard error.
+        let answer = self.output.recv_timeout(world::PATIENCE);
+        cli::parsed(&answer.unwrap_or_else(|_| panic!("`{line}` has failed")))
     }
 
     /// What it said beside its answers, and its exit code.
@@ -170,7 +175,7 @@ fn careless_bank_keeps_its_sum_on_live_nodes() {
     // Errors go to another stream, so only an answer shows that a clerk has got this far.
     let mut wait_for = |clerk: &mut Talk| {
         clerk.send("timing off");
-        let answers = clerk.output.by_ref().lines().map(|line| cli::parsed(&line.unwrap()));
+        let answers = clerk.output.iter().map(|line| cli::parsed(&line));
         let before = answers.take_while(|answer| answer["command"] != "timing");
         commits += before.filter(|answer| answer["command"] == "commit").count();
     };
@@ -434,6 +439,31 @@ fn client_discovers_new_node() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn cities_survive_joins_and_a_killed_node() {
+    let mut world = World::new();
+    let mut nodes = world.undecided(3);
+    let folder = tempfile::tempdir().unwrap();
+    let (input, output) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));
+    let cities: String = cities().iter().map(|(key, value)| format!("{key}\t{value}\n")).collect();
+    std::fs::write(&input, &cities).unwrap();
+    let loaded = run(&nodes, &format!("load '{}'", input.display()), &[]);
+    assert!(loaded.status.success(), "{loaded:?}");
+
+    // One node joins through the client, and one through `--join`.
+    nodes.extend(world.undecided(1));
+    assert_eq!(json(&nodes, "nodes", &[])[0]["nodes"].as_array().unwrap().len(), 4);
+    let fifth = world.join(nodes[0]);
+    world.await_members(fifth, 5);
+
+    world.kill(nodes[0]);
+    let dumped = run(&[fifth], &format!("dump '{}'", output.display()), &[]);
+    assert!(dumped.status.success(), "{dumped:?}");
+    let dump = std::fs::read_to_string(&output).unwrap();
+    assert_eq!(dump.lines().collect::<BTreeSet<_>>(), cities.lines().collect());
+}
+
+#[test]
 fn three_nodes_and_client_need_no_flags() {
     let commands = "kvsim node 8081 &\nkvsim node 8082 &\nkvsim node 8083 &\nkvsim client\n";
     assert!(include_str!("../../../README.md").contains(commands));
@@ -445,96 +475,22 @@ fn three_nodes_and_client_need_no_flags() {
         eprintln!("skipped: one of the ports 8081 to 8083 is in use");
         return;
     }
-    let mut world = World::new();
-    for node in nodes {
-        world.spawn(node, world.bare_command(node));
-        world.await_ready(node);
-    }
 
-    // A busy machine may exceed the default timeout.
-    let output = world.until("the client succeeds", || {
+    // A busy machine may exceed the default timeouts, so start afresh until the client succeeds.
+    let (_world, output) = world::patiently("the client succeeds", || {
+        let mut world = World::new();
+        for node in nodes {
+            world.spawn(node, world.bare_command(node));
+        }
         let mut client = cli::kvsim(&std::env::temp_dir());
-        client.arg("client").write_stdin("SET username Alice\nGET username\nfill 29\n").ok().ok()
+        let output = client.arg("client").write_stdin("SET username Alice\nGET username\n").ok();
+        Some((world, output.ok()?))
     });
     let answers = cli::text(&output.stdout);
     assert!(answers.starts_with("[8082] PUT username = Alice\n"), "{answers}");
     assert!(answers.contains("\nAlice\n"), "{answers}");
     let notes = cli::text(&output.stderr);
-    assert!(notes.contains("no replication"), "{notes}");
-    assert!(notes.contains("--join 127.0.0.1:8081"), "{notes}");
-    let keys = nodes.map(|node| world.page(node, "status")["keys"].as_u64().unwrap());
-    assert!(!keys.contains(&0), "{keys:?}");
-    assert!(keys.iter().sum::<u64>() == 30, "{keys:?}");
-}
-
-#[test]
-fn client_shards_over_independent_nodes() {
-    let mut world = World::new();
-    let nodes: Vec<Node> = (0..3).flat_map(|_| world.cluster(1)).collect();
-    let reversed: Vec<Node> = nodes.iter().rev().copied().collect();
-
-    let keys: Vec<String> = nodes
-        .iter()
-        .map(|node| {
-            let keys = (0..).map(|number| format!("key{number}"));
-            keys.take(100).find(|key| primary(&nodes, key, &[]) == node.port.to_string()).unwrap()
-        })
-        .collect();
-    for (node, key) in nodes.iter().zip(&keys) {
-        let put = &json(&nodes, &format!("put {key} v"), &[])[0];
-        assert_eq!(
-            (&put["node"], &put["needed"]),
-            (&node.port.to_string().into(), &1.into()),
-            "{put}"
-        );
-        assert_eq!(put["replicas"].as_array().unwrap().len(), 1, "{put}");
-        assert_eq!(json(&reversed, &format!("get {key}"), &[])[0]["node"], *node.port.to_string());
-    }
-
-    // The steps of a refused transaction must not run one by one.
-    let said = cli::text(&run(&nodes, "begin; put half 1; commit", &[]).stderr);
-    assert!(said.contains("a transaction is not available on independent nodes"), "{said}");
-    assert_eq!(json(&nodes, "count", &[])[0]["count"], 3);
-
-    let refused = run(&nodes, "leader; members; repair; removenode x", &[]);
-    assert_eq!(cli::text(&refused.stderr).matches("KV-E147").count(), 4, "{refused:?}");
-
-    world.kill(nodes[1]);
-    let output = run(
-        &nodes,
-        &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]),
-        &[],
-    );
-
-    let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
-    let (first, third) = (nodes[0].port, nodes[2].port);
-    assert_eq!(answers.matches(&format!("Stored on {first} in ")).count(), 2, "{answers}");
-    assert_eq!(answers.matches(&format!("Read from {third} in ")).count(), 1, "{answers}");
-    assert!(
-        said.contains(&format!(
-            "error[KV-E145]: line 1: node {} at {} did not respond",
-            nodes[1].port,
-            nodes[1].address()
-        )),
-        "{said}"
-    );
-    assert!(
-        said.contains(&format!(
-            "Connected to 2 of 3 nodes: {first} and {third} (1 replica, sharded by the client)."
-        )),
-        "{said}"
-    );
-
-    let hint = format!("use one node alone with `kvsim client --peers {}`\n", nodes[0].address());
-    assert!(said.contains(&hint), "{said}");
-
-    let alone = run(&nodes[..1], &format!("get {}", keys[1]), &[]);
-    assert!(alone.status.success(), "{alone:?}");
-    assert!(cli::text(&alone.stderr).contains("(1 replica,"), "{alone:?}");
-    assert_eq!(output.status.code(), Some(1));
-
-    let cleared = run(&[nodes[0], nodes[2]], "clear --data --yes; count", &[]);
-    assert_eq!(cli::text(&cleared.stdout), "Deleted 2 keys.\n0 keys\n");
+    assert!(notes.starts_with("Connected to 3 nodes: 8081, 8082 and 8083 (3 replicas"), "{notes}");
 }
 
 #[test]
@@ -691,9 +647,8 @@ fn interactive_prompt_works_on_live_nodes() {
     terminal.expect(Eof).expect("the end");
 }
 
-/// Covers a removal of several nodes, and `clear` on independent nodes.
 #[test]
-fn rejected_multi_node_commands_change_nothing() {
+fn rejected_removal_of_several_nodes_changes_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let names: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
@@ -705,18 +660,6 @@ fn rejected_multi_node_commands_change_nothing() {
         assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");
         world.await_members(nodes[0], 3);
     }
-
-    let mut alone = World::new();
-    let peers: Vec<Node> = (0..3).map(|_| alone.cluster(1)[0]).collect();
-    let keys: Vec<String> = (0..20).map(|number| format!("put k{number} v")).collect();
-    assert!(run(&peers, &keys.join("; "), &[]).status.success());
-
-    alone.kill(peers[1]);
-    let left = |peers: &[Node]| json(peers, "count", &[])[0]["count"].clone();
-    let before = left(&peers);
-    let refused = run(&peers, "clear --data --yes", &[]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("KV-E145"), "{refused:?}");
-    assert_eq!(left(&peers), before);
 }
 
 #[test]

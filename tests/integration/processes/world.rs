@@ -202,8 +202,7 @@ impl World {
     /// So many nodes that are members and serve.
     pub(crate) fn cluster(&mut self, nodes: usize) -> Vec<Node> {
         let first = Node::new();
-        self.start(first, &[]);
-        self.await_ready(first);
+        self.found(first, &[]);
         let mut all = vec![first];
         while all.len() < nodes {
             all.push(self.join(first));
@@ -218,7 +217,7 @@ impl World {
         for name in names {
             let node = Node::new();
             match all.first().map(|first| first.address()) {
-                None => self.start(node, &["--id", name]),
+                None => self.found(node, &["--id", name]),
                 Some(contact) => self.start(node, &["--id", name, "--join", &contact]),
             }
             self.await_ready(node);
@@ -226,6 +225,21 @@ impl World {
         }
         all.iter().for_each(|node| self.await_members(*node, names.len()));
         all
+    }
+
+    /// Starts a new node as the only member of a cluster.
+    pub(crate) fn found(&mut self, node: Node, flags: &[&str]) {
+        self.start(node, flags);
+        self.await_ready(node);
+        assert_eq!(decide(node, &"found".into()), 204);
+    }
+
+    /// Starts so many new nodes without flags. Their ports ascend.
+    pub(crate) fn undecided(&mut self, count: usize) -> Vec<Node> {
+        let nodes: Vec<Node> = (0..count).map(|_| Node::new()).collect();
+        nodes.iter().for_each(|node| self.start(*node, &[]));
+        nodes.iter().for_each(|node| self.await_ready(*node));
+        nodes
     }
 
     pub(crate) fn join(&mut self, contact: Node) -> Node {
@@ -547,6 +561,11 @@ fn ask(node: Node, method: &str, path: &str, body: &[u8]) -> Option<(u16, String
 
 pub(crate) fn is_ready(node: Node) -> bool {
     ask(node, "GET", "/healthz", b"").is_some_and(|(status, _)| status == 200)
+}
+
+/// Tells a node to found or join a cluster, as a client does. Returns the status, or 0.
+pub(crate) fn decide(node: Node, decision: &Json) -> u16 {
+    ask(node, "POST", "/init", decision.to_string().as_bytes()).map_or(0, |(status, _)| status)
 }
 
 pub(crate) fn put(node: Node, key: &str, value: &str) -> u16 {

@@ -85,13 +85,13 @@ impl LiveClient {
         if !is_write {
             // A failed read is left for a retry. It may have timed out only because the batch had
             // many large values.
-            let report = self.read_report(key, node, &response, started).ok()?;
+            let report = self.read_report(key, &response, started).ok()?;
             return Some(Ok(OpReport::Read(report)));
         }
         if !response.is_success() {
             return Some(Err(response.error()));
         }
         let is_delete = matches!(action, KeyAction::Delete);
-        Some(self.write_report(key, node, &response, is_delete, started).map(OpReport::Written))
+        Some(self.write_report(key, &response, is_delete, started).map(OpReport::Written))
     }
 }

@@ -183,7 +183,10 @@ async function freePort() {
 
 pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
   const { server, url } = await serve(t, "node", String(await freePort()), "--ephemeral");
+  // The page is open before the write makes the node found a cluster.
   await page.goto(url);
+  await fetch(new URL("/kv/apple", url), { method: "PUT", body: "red" });
+  await page.locator(".node").first().waitFor();
   await page.fill("#key", "apple");
   await shows(page, ".caption", "apple belongs on");
   await page.locator(".node.replica").first().click();

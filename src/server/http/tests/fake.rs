@@ -16,10 +16,14 @@ use tokio::sync::{oneshot, watch};
 
 use super::super::counters::HostileKind;
 use super::super::*;
+use crate::engine::live::Identity;
 use crate::engine::live::messages::{
-    ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
+    ClearReply, Decision, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage,
+    tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};
+
+pub(super) const IDENTITY: Identity = Identity { cluster: 0xabc, node: Some(NodeId(7)) };
 
 /// A node of which everything is known.
 #[derive(Clone)]
@@ -31,6 +35,7 @@ pub(super) struct Fake {
     pub(super) is_overloaded: Arc<watch::Sender<bool>>,
     /// A read of the key `wait` is answered when this is true.
     pub(super) open: Arc<watch::Sender<bool>>,
+    pub(super) phase: watch::Sender<Phase>,
 }
 
 impl Fake {
@@ -41,6 +46,7 @@ impl Fake {
             ready: Arc::new(watch::Sender::new(true)),
             is_overloaded: Arc::new(watch::Sender::new(false)),
             open: Arc::new(watch::Sender::new(false)),
+            phase: watch::Sender::new(Phase::Running(IDENTITY)),
         }
     }
 
@@ -221,8 +227,13 @@ impl Service for Fake {
         }
     }
 
-    fn identity(&self) -> Identity {
-        Identity { cluster: 0xabc, node: Some(NodeId(7)) }
+    async fn decide(&self, decision: Decision, _: ClientConnection) -> Result<(), Error> {
+        self.note(format!("{decision:?}"));
+        Ok(())
+    }
+
+    fn phase(&self) -> watch::Receiver<Phase> {
+        self.phase.subscribe()
     }
 
     async fn receive_frames(&self, frames: Vec<u8>) -> bool {

@@ -27,12 +27,11 @@ use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RepairStats, Tran
 use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, NodeId, Time};
-use kvsim_sim::api::{AdminCommand, Error, PairReport};
+use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, PairReport};
 use log::warn;
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
-use crate::engine::live::is_node_address;
 use crate::engine::live::messages::{
     ClearReply, JoinResponse, JoinStatus, RemovalReply, RepairReply, RpcRequest, RpcResponse,
 };
@@ -128,8 +127,10 @@ impl NodeLoop {
                     None => Ok(RpcResponse::Joined(None)),
                 }
             }
-            RpcRequest::Join { address, .. } if !is_node_address(address) => {
-                Err(Error::NoNodeAddress)
+            RpcRequest::Join { replicas, vnodes, .. }
+                if let Err(conflict) = self.check_ring_flags(*replicas, *vnodes) =>
+            {
+                Err(conflict)
             }
             // A repeated join does not get the id of the first join, and must wait for that one to
             // end. The joining process may have lost its state in between, including the promises
@@ -142,6 +143,28 @@ impl NodeLoop {
             RpcRequest::Change(command) => return self.administer(command.clone(), rpc),
         };
         rpc.respond(answer.map(RpcReply::Done));
+    }
+
+    /// Fails with E140 if a joining node's `--replicas` or `--vnodes` contradicts the cluster.
+    fn check_ring_flags(&self, replicas: Option<u8>, vnodes: Option<u16>) -> Result<(), Error> {
+        let topology = self.topology();
+        let record = topology.record();
+        let flags = [
+            ("--replicas", replicas.map(u16::from), u16::from(record.replicas)),
+            ("--vnodes", vnodes, record.vnodes),
+        ];
+        for (flag, given, actual) in flags {
+            if let Some(given) = given
+                && given != actual
+            {
+                let message =
+                    format!("`{flag} {given}` contradicts the cluster, which has {actual}");
+                let conflict = Diagnostic::new(ErrorCode::SettingConflict, message)
+                    .hint(format!("start the node again without `{flag}`"));
+                return Err(Error::External(conflict));
+            }
+        }
+        Ok(())
     }
 
     /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or
@@ -169,7 +192,7 @@ impl NodeLoop {
         match result.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let Change::Add(member) = &change
-                    && let RpcRequest::Join { name, address } = rpc.request
+                    && let RpcRequest::Join { name, address, .. } = rpc.request
                 {
                     // Peers contact the joiner as soon as they learn of it, so publish its address
                     // first.

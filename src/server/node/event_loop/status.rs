@@ -25,11 +25,11 @@ impl NodeLoop {
         let stats = self.node.replica().store().stats();
         StatusPage {
             node: self.dir.name.to_string(),
-            number: self.me(),
+            number: Some(self.me()),
             address: self.address_of(self.me()),
             state: self.state(),
             outage: self.outage().map(|outage| Hints::NODE.diagnose(&outage.into()).without_code()),
-            cluster: self.cluster(),
+            cluster: Some(self.cluster()),
             epoch: topology.epoch(),
             replicas: topology.record().replicas,
             ring_change: topology.stage(),
@@ -60,7 +60,7 @@ impl NodeLoop {
             share: shares.get(&member.id).copied().unwrap_or_default(),
         };
         RingPage {
-            cluster: self.cluster(),
+            cluster: Some(self.cluster()),
             epoch: record.epoch,
             replicas: record.replicas,
             ring_change: topology.stage(),

@@ -66,7 +66,7 @@ fn e102_node_without_identity_is_rebuilt() {
 
 /// `all_nodes_are_rebuilt_in_turn` follows the other advice, `--join`.
 #[test]
-fn e102_node_without_recover_founds_cluster() {
+fn e102_node_starts_without_recover() {
     let (mut world, node) = (World::new(), Node::new());
     assert_advises(
         &world.refused(node.port, &["--recover", "prefix"]),
@@ -126,6 +126,42 @@ fn e140_member_returns_through_own_cluster() {
 }
 
 #[test]
+fn e140_two_clusters_are_merged() {
+    let mut world = World::new();
+    let [kept, other] = [(); 2].map(|()| world.cluster(1)[0]);
+    assert_eq!([put(kept, "apple", "red"), put(other, "pear", "green")], [200, 200]);
+    let run = |commands: &str| client(kept, commands, &["--peers", &other.address()]);
+
+    let refusal = text(&run("count").stderr);
+    assert_advises(&refusal, "KV-E140", "move its data directories away");
+    let directory = tempfile::tempdir().unwrap();
+    let (_, merging) = refusal.split_once("to merge them").unwrap();
+    for command in merging.split('`').nth(1).unwrap().split(" && ") {
+        let (flags, commands) = command.split_once(" -c ").unwrap();
+        let mut client = kvsim(directory.path());
+        client.args(flags.split(' ').skip(1)).args(["--timeout", "10s"]);
+        client.args(["-c", commands.trim_matches('"')]).assert().success();
+    }
+    world.kill(other);
+    fs::remove_dir_all(world.directory(other.port)).unwrap();
+    world.restart(other);
+
+    let output = run("get apple -q; get pear -q");
+    assert_eq!(text(&output.stdout), "red\ngreen\n", "{output:?}");
+    world.await_members(other, 2);
+}
+
+#[test]
+fn e140_client_connects_to_one_cluster() {
+    let mut world = World::new();
+    let single = world.cluster(1)[0];
+    let member = world.cluster(2)[0];
+    let refused = client(single, "put a 1", &["--peers", &member.address()]);
+    assert_advises(&text(&refused.stderr), "KV-E140", &format!("--peers {}", member.address()));
+    assert!(client(member, "put a 1", &[]).status.success());
+}
+
+#[test]
 fn e144_node_starts_on_freed_port() {
     let (mut world, node) = (World::new(), Node::new());
     let other = TcpListener::bind(node.address()).unwrap();
@@ -156,7 +192,7 @@ fn e145_started_contact_admits_node() {
 }
 
 #[test]
-fn e145_node_without_join_founds_cluster() {
+fn e145_node_starts_without_join() {
     let (mut world, node) = (World::new(), Node::new());
     let advice = "give the address of a running node, or omit `--join`";
     assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", advice);
@@ -177,37 +213,12 @@ fn e146_removed_directory_joins_anew() {
 }
 
 #[test]
-fn e147_joined_nodes_list_members() {
+fn e147_fault_runs_in_the_simulator() {
     let mut world = World::new();
-    let [first, second] = [(); 2].map(|()| world.cluster(1)[0]);
-    let run = |commands: &str| client(first, commands, &["--peers", &second.address()]);
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("keys.tsv");
-    let join = format!("`--join {}` and a new `--data-dir`", first.address());
-
-    let refusal = text(&run("fill 30; members").stderr);
-    for advice in ["`dump` the keys", &join, "`load` the keys"] {
-        assert_advises(&refusal, "KV-E147", advice);
-    }
-
-    assert!(run(&format!("dump '{}'", file.display())).status.success());
-    world.kill(second);
-    world.start(second, &["--join", &first.address(), "--data-dir", "new"]);
-    world.await_members(second, 2);
-    let output = run(&format!("load '{}'; members; count", file.display()));
-
-    assert!(output.status.success(), "{output:?}");
-    assert!(text(&output.stdout).ends_with("\n30 keys\n"), "{output:?}");
-}
-
-#[test]
-fn e140_client_connects_to_one_cluster() {
-    let mut world = World::new();
-    let single = world.cluster(1)[0];
-    let member = world.cluster(2)[0];
-    let refused = client(single, "put a 1", &["--peers", &member.address()]);
-    assert_advises(&text(&refused.stderr), "KV-E140", &format!("--peers {}", member.address()));
-    assert!(client(member, "put a 1", &[]).status.success());
+    let node = world.cluster(1)[0];
+    let refusal = text(&client(node, "drop 10%", &[]).stderr);
+    assert_advises(&refusal, "KV-E147", "run `kvsim` in your shell");
+    kvsim(&std::env::temp_dir()).args(["-c", "drop 10%"]).assert().success();
 }
 
 #[test]
@@ -256,11 +267,14 @@ fn e204_only_voter_is_replaced() {
 fn e199_unknown_code_keeps_its_message_and_hint() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
+    let mut world = World::new();
+    let node = world.cluster(1)[0];
+    let status = world.page(node, "status").to_string();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let (status, body) = match head.first() {
+            let (code, body) = match head.first() {
                 Some(line) if line.contains("/kv/") => (
                     500,
                     concat!(
@@ -276,12 +290,13 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
                         r#""address":"ADDRESS","share":1.0}]}"#
                     ),
                 ),
+                Some(line) if line.contains("/status") => (200, &*status),
                 _ => (404, ""),
             };
             let body = body.replace("ADDRESS", &listener.local_addr().unwrap().to_string());
             let _ = write!(
                 stream,
-                "HTTP/1.1 {status} -\r\nkvsim-cluster: 00000000000000c1\r\nkvsim-node: 1\r\n\
+                "HTTP/1.1 {code} -\r\nkvsim-cluster: 00000000000000c1\r\nkvsim-node: 1\r\n\
                  connection: close\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
