@@ -112,8 +112,6 @@ pub(crate) struct LiveClient {
     weak_reads: usize,
     /// The last node tried by the latest key request.
     last_contact: Option<String>,
-    /// The nodes that did not answer the last listing of keys.
-    unlisted: Vec<String>,
     /// Remarks for the user, kept until [`LiveClient::take_notes`].
     notes: Vec<String>,
 }
@@ -141,7 +139,6 @@ impl LiveClient {
             failing: BTreeMap::new(),
             weak_reads: 0,
             last_contact: None,
-            unlisted: Vec::new(),
             notes: Vec::new(),
         }
     }

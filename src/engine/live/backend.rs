@@ -6,7 +6,7 @@
 use kvsim_core::error::LostMajority;
 use kvsim_core::storage::directory::node_uid;
 use kvsim_core::types::{Key, Level};
-use kvsim_sim::api::summary::outage_note;
+use kvsim_sim::api::summary::{REBALANCING_NOTE, outage_note};
 use kvsim_sim::api::{
     Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberViewReport,
     MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeState,
@@ -14,13 +14,14 @@ use kvsim_sim::api::{
     StatusReport, StoredKeys, VoterReport,
 };
 
+use super::key_scan::{ClusterKeys, MergedKeys};
 use super::messages::{MembersPage, StatusPage};
 use super::{LiveClient, NodeAddr};
 
 impl LiveClient {
     /// Returns all keys that have a value, in byte order.
     pub(crate) fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        let mut merged = self.list(None)?;
+        let ClusterKeys { mut merged, skipped, is_rebalancing } = self.list_cluster()?;
 
         // A listing cannot tell whether a key with an intent (a transaction's pending write) has a
         // value, so read those keys.
@@ -33,8 +34,7 @@ impl LiveClient {
                 merged.keys.push(key);
             }
         }
-        let found = merged.visible();
-        Ok(Scanned { found, skipped: self.unlisted.clone(), is_rebalancing: false })
+        Ok(Scanned { found: merged.visible(), skipped, is_rebalancing })
     }
 }
 
@@ -56,16 +56,22 @@ impl Inspection for LiveClient {
     }
 
     fn keys_on(&mut self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
-        Ok(self.list(Some(name))?.visible())
+        let (merged, _) = self.list(&self.select(Some(name))?)?;
+        Ok(merged.visible())
     }
 
     /// Lists all keys, so it takes O(keys).
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
+        // List first, because that brings the ring up to date.
+        let ClusterKeys { merged, is_rebalancing, .. } = self.list_cluster()?;
+        let stored = self.stored_keys(merged);
         let nodes = self.node_reports()?;
         let counters = self.counters()?;
-        let stored = self.stored_keys()?;
         // Drop the notes about unresponsive nodes, because the report itself shows them as down.
         self.notes.clear();
+        if is_rebalancing {
+            self.notes.push(REBALANCING_NOTE.to_owned());
+        }
 
         let mut reports = Vec::new();
         for mut report in nodes {
@@ -204,15 +210,14 @@ impl Inspection for LiveClient {
 }
 
 impl LiveClient {
-    /// Lists the keys of the nodes that answer, and counts their copies. Takes O(keys).
-    pub(super) fn stored_keys(&mut self) -> Result<StoredKeys, Error> {
-        let merged = self.list(None)?;
+    /// Returns the listed keys, with the copies counted by node ID.
+    pub(super) fn stored_keys(&self, merged: MergedKeys) -> StoredKeys {
         let copies = merged
             .copies
             .iter()
             .filter_map(|(name, count)| Some((self.routing.member(name)?.id, *count)))
             .collect();
-        Ok(StoredKeys { copies, keys: merged.keys })
+        StoredKeys { copies, keys: merged.keys }
     }
 
     /// Builds a node's report from `/status`. No page means that the node is down.

@@ -1,6 +1,12 @@
 //! Lists the keys of the nodes, page by page, and merges the listings with a [`MergedScan`].
+//!
+//! A listing is no snapshot. If the ring changes, a key may move to a node that was listed already,
+//! or to one that the client does not know. So the client asks the nodes for their rings
+//! afterwards. A node discards keys only after it has adopted a newer epoch, so if the client's
+//! ring is still the newest, and has no change in progress, no key has moved.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kvsim_core::node::MergedScan;
 use kvsim_core::storage::StorageError;
@@ -10,8 +16,8 @@ use kvsim_sim::api::Error;
 
 use super::http::NodeRequest;
 use super::keys::percent_encoded;
-use super::messages::KeysPage;
-use super::{LiveClient, unanswered};
+use super::messages::{KeysPage, RingPage};
+use super::{LiveClient, NodeAddr, RoutingTable, unanswered};
 
 /// The merged key listings of several nodes.
 pub struct MergedKeys {
@@ -52,14 +58,55 @@ impl MergedKeys {
     }
 }
 
+/// The keys of a whole cluster.
+pub struct ClusterKeys {
+    pub merged: MergedKeys,
+    /// The members that did not respond.
+    pub skipped: Vec<String>,
+    /// True if keys were moving between nodes, so that any key may be missing.
+    pub is_rebalancing: bool,
+}
+
 impl LiveClient {
-    /// Lists the keys of the node called `name`, or of all nodes if it is `None`. Fails if no node
-    /// responds, and otherwise notes the unresponsive nodes in `self.unlisted`.
+    /// Lists the keys of all members, and starts again if the ring has changed meanwhile. Fails if
+    /// no node responds.
+    pub(super) fn list_cluster(&mut self) -> Result<ClusterKeys, Error> {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let before = Arc::clone(&self.routing);
+            let (merged, listed) = self.list(&before.nodes())?;
+
+            // A node that does not confirm its ring may have discarded keys, so it is skipped too.
+            let mut skipped = before.names();
+            for (node, page) in self.pages::<RingPage>(&listed, "/ring")? {
+                let Some(ring) = page.as_ref().and_then(RoutingTable::read) else { continue };
+                skipped.retain(|name| *name != node.name);
+                if ring.epoch > self.routing.epoch {
+                    self.routing = Arc::new(ring);
+                }
+            }
+            if self.http.is_interrupted() {
+                return Err(StorageError::Interrupted.into());
+            }
+
+            let is_outdated = self.routing.epoch != before.epoch;
+            if !is_outdated || attempts == MAX_ATTEMPTS {
+                let is_rebalancing = is_outdated || before.change.is_some();
+                return Ok(ClusterKeys { merged, skipped, is_rebalancing });
+            }
+        }
+    }
+
+    /// Lists the keys of `nodes`. Also returns the nodes whose listings are complete, and fails if
+    /// there are none.
     ///
     /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one
     /// timeout.
-    pub(super) fn list(&mut self, name: Option<&str>) -> Result<MergedKeys, Error> {
-        let nodes = self.select(name)?;
+    pub(super) fn list(
+        &mut self,
+        nodes: &[NodeAddr],
+    ) -> Result<(MergedKeys, Vec<NodeAddr>), Error> {
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
         let mut failures = Vec::new();
 
@@ -109,13 +156,16 @@ impl LiveClient {
         for (node, failure) in &failures {
             self.observe(node, Some(failure));
         }
-        self.unlisted = failures.iter().map(|(node, _)| node.name.clone()).collect();
-        Ok(MergedKeys::new(listings))
+        let listed = nodes.iter().filter(|node| failures.iter().all(|(failed, _)| failed != node));
+        Ok((MergedKeys::new(listings), listed.cloned().collect()))
     }
 }
 
 /// The number of keys that one request asks for.
 const PAGE_KEYS: usize = 2_000;
+/// How often the cluster is listed at most. The first attempt may use an old ring, and the second
+/// may meet the change of voters that follows a join.
+const MAX_ATTEMPTS: usize = 3;
 
 #[cfg(test)]
 mod tests {

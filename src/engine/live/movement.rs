@@ -24,11 +24,16 @@ pub(crate) struct Baseline {
 }
 
 impl LiveClient {
-    /// Lists the members and their keys, in O(keys). Returns `None` if the listing fails.
+    /// Lists the members and their keys. Returns `None` if the listing fails.
     pub(crate) fn baseline(&mut self) -> Option<Baseline> {
-        self.refresh_now();
-        let stored = self.stored_keys().ok()?;
+        let stored = self.settled_keys()?;
         Some(Baseline { members: self.routing.members.clone(), stored })
+    }
+
+    /// Lists all keys, in O(keys). Returns `None` if that fails, or if keys are moving.
+    fn settled_keys(&mut self) -> Option<StoredKeys> {
+        let listing = self.list_cluster().ok()?;
+        if listing.is_rebalancing { None } else { Some(self.stored_keys(listing.merged)) }
     }
 
     /// Returns the status of the join of the member `name`. Only the leader that ran the join has
@@ -74,7 +79,7 @@ impl LiveClient {
         // Predict the moves from the baseline. If the prediction is off, for example because
         // clients wrote during the change, count again with the keys that are stored now.
         let mut tracker = MoveTracker::new(&before, &after, self.routing.replicas, &stored);
-        if let Ok(current) = self.stored_keys()
+        if let Some(current) = self.settled_keys()
             && tracker.needs_recount(&pairs, current.copies.values().sum())
         {
             // Assume that each new replica holds its keys, because the change would not have

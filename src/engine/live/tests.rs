@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kvsim_core::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
+use kvsim_sim::api::summary::REBALANCING_NOTE;
 use kvsim_sim::api::{Inspection, KeyAction, KeyRequest, RequestOptions};
 use serde_json::json;
 
@@ -505,6 +506,63 @@ fn key_list_merges_pages_by_newest_version() {
     assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
     assert_eq!(client.keys_on("a").unwrap().len(), 3);
     assert_eq!(client.keys_on("c").unwrap_err().code(), "KV-E133");
+}
+
+/// Serves nodes `a` and `b`, which each hold the key of their own name. `ring_page` gets both
+/// nodes, and the number of listings that `a` has served so far.
+fn moving_pair(
+    ring_page: impl Fn(&[(&str, &str)], u64) -> String + Clone + Send + 'static,
+) -> LiveClient {
+    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
+    let listings = Arc::new(Mutex::new(0));
+    for (name, listener) in [("a", a), ("b", b)] {
+        let (a_at, b_at) = (a_at.clone(), b_at.clone());
+        let (ring_page, listings) = (ring_page.clone(), Arc::clone(&listings));
+        let respond = move |request: &str, _: &[u8]| {
+            let mut listings = listings.lock().unwrap();
+            if !request.starts_with("GET /keys") {
+                return page_for(request, &ring_page(&[("a", &a_at), ("b", &b_at)], *listings));
+            }
+            if name == "a" {
+                *listings += 1;
+            }
+            let key = json!({ "key": name, "version": "1.1.0", "value": true });
+            Some((200, String::new(), json!({ "keys": [key], "next": null }).to_string()))
+        };
+        Fake::serve(listener, Box::new(respond));
+    }
+    client(&[&a_at])
+}
+
+#[test]
+fn scan_starts_again_after_join() {
+    let mut client = moving_pair(|nodes, listings| match listings {
+        0 => ring(1, &nodes[..1]),
+        _ => ring(6, nodes),
+    });
+    let scanned = client.scan().unwrap();
+    assert_eq!(scanned.found, [b"a", b"b"]);
+    assert!(!scanned.is_rebalancing);
+}
+
+#[test]
+fn scan_reports_moving_keys() {
+    let copying = r#""ring_change":"copying""#;
+    let stuck = moving_pair(|nodes, _| ring(3, nodes).replace(r#""ring_change":null"#, copying));
+    let restless = moving_pair(|nodes, listings| ring(listings, nodes));
+
+    for mut client in [stuck, restless] {
+        assert!(client.scan().unwrap().is_rebalancing);
+        assert!(client.baseline().is_none());
+        client.stats_report().unwrap();
+        assert_eq!(client.take_notes(), [REBALANCING_NOTE]);
+    }
+}
+
+#[test]
+fn scan_skips_member_without_address() {
+    let mut client = moving_pair(|nodes, _| ring(3, &[nodes[0], ("b", "")]));
+    assert_eq!(client.scan().unwrap().skipped, ["b"]);
 }
 
 #[test]

@@ -438,6 +438,24 @@ fn client_discovers_new_node() {
     assert_eq!(talk.end().1, Some(0));
 }
 
+/// The client refreshes its ring only once a second, so it usually lists with the old one.
+#[test]
+fn dump_after_join_is_complete() {
+    let (mut world, first) = (World::new(), Node::new());
+    world.found(first, &["--replicas", "1"]);
+    let folder = tempfile::tempdir().unwrap();
+    let mut talk = Talk::start(&[first], &["--trust"]);
+    assert_eq!(talk.ask("fill 40")["ok"], true);
+
+    for members in 2..=4 {
+        talk.ask("get key1");
+        world.join(first);
+        world.await_members(first, members);
+        let file = folder.path().join(format!("{members}.tsv"));
+        assert_eq!(talk.ask(&format!("dump '{}'", file.display()))["keys"], 40);
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn cities_survive_joins_and_a_killed_node() {
