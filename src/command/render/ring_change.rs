@@ -39,15 +39,15 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
         let after = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
         [
+            member.id.clone(),
             member.status.name().to_owned(),
             percent(member.ring),
             percent(after),
             percent(member.pending_effective),
-            member.id.clone(),
         ]
     });
-    let header = ["status", "ring now", "ring after", "would hold", "node"];
-    let left_aligned_columns = header.len();
+    let header = ["node", "status", "ring now", "ring after", "would hold"];
+    let left_aligned_columns = 2;
     out.table(header, left_aligned_columns, rows);
     if let Some(zone) = &plan.change.zone {
         out.line(&format!("{} would join zone {zone}.", plan.change.nodes.join(", ")));
