@@ -1,8 +1,11 @@
 //! Chooses the delimiter of a CSV file.
 //!
 //! Spreadsheets write commas or semicolons, depending on the language, and leave the other one
-//! unquoted in the cells. The delimiter is the one that splits the first rows into equally many
-//! cells. If both do, the file is refused, because the wrong one would silently merge rows.
+//! unquoted in the cells. Databases may write bars. The delimiter is the one that splits the first
+//! rows into equally many cells. If several do, the file is refused, because the wrong one would
+//! silently merge rows.
+
+use std::collections::BTreeMap;
 
 use super::input::{FileProblem, Input};
 use crate::command::grammar::Delimiter;
@@ -29,8 +32,20 @@ pub fn choose(input: &mut Input, given: Option<Delimiter>) -> Result<Delimiter, 
 
 /// Returns the delimiter of a line such as `sep=;`.
 fn declared_by(line: &[u8]) -> Option<Delimiter> {
-    let name = line.trim_ascii_end().strip_prefix(b"sep=")?;
+    let line = line.trim_ascii_end().to_ascii_lowercase();
+    let name = line.strip_prefix(b"sep=")?;
     Delimiter::ALL.into_iter().find(|delimiter| delimiter.name().as_bytes() == name)
+}
+
+fn ambiguous(candidates: &[Delimiter]) -> FileProblem {
+    let names: Vec<String> = candidates.iter().map(|it| format!("'{}'", it.name())).collect();
+    // Suggest the candidate that is least likely to be text.
+    let remedy = if candidates.contains(&Delimiter::Bar) {
+        "name it, as in `--delimiter '|'`"
+    } else {
+        "name it, as in `--delimiter ';'`"
+    };
+    FileProblem { problem: format!("the delimiter could be {}", names.join(" or ")), remedy }
 }
 
 /// Reads the start of a file, and keeps it for the parser.
@@ -42,26 +57,24 @@ struct Sample<'a> {
 impl Sample<'_> {
     /// Reads as many rows after the `first` as are needed to tell the delimiter.
     fn detect(&mut self, first: Counts) -> Result<Delimiter, FileProblem> {
-        if first.semicolons == 0 {
-            return Ok(Delimiter::Comma);
-        }
-        if first.commas == 0 {
-            return Ok(Delimiter::Semicolon);
-        }
-
+        let mut candidates: Vec<Delimiter> = first.keys().copied().collect();
         for _ in 1..MAX_ROWS {
+            if candidates.len() < 2 {
+                break;
+            }
             let Some(row) = self.next_row()? else { break };
-            match (row.commas == first.commas, row.semicolons == first.semicolons) {
-                (true, true) => {}
-                (true, false) => return Ok(Delimiter::Comma),
-                (false, true) => return Ok(Delimiter::Semicolon),
-                (false, false) => break,
+            let fits = |delimiter: &Delimiter| row.get(delimiter) == first.get(delimiter);
+            // A row that fits no candidate is malformed, and decides nothing.
+            if candidates.iter().any(fits) {
+                candidates.retain(fits);
             }
         }
-        Err(FileProblem {
-            problem: "the delimiter could be a comma or a semicolon".to_owned(),
-            remedy: "add `--delimiter ';'` or `--delimiter ','`",
-        })
+
+        match candidates[..] {
+            [] => Ok(Delimiter::Comma),
+            [delimiter] => Ok(delimiter),
+            _ => Err(ambiguous(&candidates)),
+        }
     }
 
     /// Counts the possible delimiters of the next row, which spans lines if a quoted cell does.
@@ -72,28 +85,24 @@ impl Sample<'_> {
             self.bytes.extend_from_slice(&self.input.line);
             scanner.scan(self.input.text());
             if scanner.place != Place::Quoted && !self.input.is_blank() {
-                return Ok(Some(scanner.counts()));
+                return Ok(Some(scanner.into_counts()));
             }
         }
         Ok(None)
     }
 }
 
-/// The number of commas and semicolons that could be delimiters in a row.
-#[derive(Clone, Copy, Default)]
-struct Counts {
-    commas: usize,
-    semicolons: usize,
-}
+/// The possible delimiters of a row, each with the number of times that it occurs.
+type Counts = BTreeMap<Delimiter, usize>;
 
 /// Follows the quotes of a row whose delimiter is not known yet.
 #[derive(Default)]
 struct RowScanner {
     place: Place,
-    /// The commas and semicolons outside quotes.
+    /// The delimiters outside quotes.
     unquoted: Counts,
-    /// The comma or semicolon that follows the first cell, if that cell is quoted.
-    after_first_cell: Option<u8>,
+    /// The delimiter that follows the first cell, if that cell is quoted.
+    after_first_cell: Option<Delimiter>,
 }
 
 /// A position within a cell.
@@ -111,38 +120,33 @@ enum Place {
 impl RowScanner {
     fn scan(&mut self, line: &[u8]) {
         for &byte in line {
-            self.place = match (self.place, byte) {
-                (Place::Quoted, b'"') => Place::AfterQuote,
-                (Place::Quoted, _) | (Place::Start | Place::AfterQuote, b'"') => Place::Quoted,
-                (_, b',' | b';') => {
-                    self.count(byte);
+            let delimiter = Delimiter::ALL.into_iter().find(|delimiter| delimiter.byte() == byte);
+            self.place = match (self.place, byte, delimiter) {
+                (Place::Quoted, b'"', _) => Place::AfterQuote,
+                (Place::Quoted, ..) | (Place::Start | Place::AfterQuote, b'"', _) => Place::Quoted,
+                (.., Some(delimiter)) => {
+                    self.count(delimiter);
                     Place::Start
                 }
-                (_, b'\n') => Place::Start,
+                (_, b'\n', _) => Place::Start,
                 _ => Place::Unquoted,
             };
         }
     }
 
-    fn count(&mut self, byte: u8) {
-        let ends_first_cell = self.unquoted.commas == 0 && self.unquoted.semicolons == 0;
-        if ends_first_cell && self.place == Place::AfterQuote {
-            self.after_first_cell = Some(byte);
+    fn count(&mut self, delimiter: Delimiter) {
+        if self.unquoted.is_empty() && self.place == Place::AfterQuote {
+            self.after_first_cell = Some(delimiter);
         }
-        if byte == b',' {
-            self.unquoted.commas += 1;
-        } else {
-            self.unquoted.semicolons += 1;
-        }
+        *self.unquoted.entry(delimiter).or_default() += 1;
     }
 
-    /// Only the delimiter may follow a closing quote, so a quoted first cell rules the other out.
-    fn counts(&self) -> Counts {
-        match self.after_first_cell {
-            Some(b',') => Counts { semicolons: 0, ..self.unquoted },
-            Some(_) => Counts { commas: 0, ..self.unquoted },
-            None => self.unquoted,
+    fn into_counts(mut self) -> Counts {
+        // Only the delimiter may follow a closing quote, so a quoted first cell rules out the rest.
+        if let Some(certain) = self.after_first_cell {
+            self.unquoted.retain(|delimiter, _| *delimiter == certain);
         }
+        self.unquoted
     }
 }
 

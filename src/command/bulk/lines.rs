@@ -155,7 +155,7 @@ fn other_format_hint(number: u64, line: &[u8], quirks: &Quirks) -> Option<&'stat
         Some("if the file is JSON Lines, add `--as jsonl`")
     } else if number == 1 && line.starts_with(b"[") {
         Some("convert a JSON array to JSON Lines with `jq -c '.[]'`")
-    } else if number == 1 && line.iter().any(|byte| b",;".contains(byte)) {
+    } else if number == 1 && line.iter().any(|byte| b",;|".contains(byte)) {
         Some("if the file is CSV, add `--as csv`")
     } else if quirks.quoted_cells > 0 {
         Some("if a spreadsheet wrote the file, add `--as tsv`")

@@ -14,7 +14,7 @@ use kvsim_core::types::prose::first_names;
 use super::delimiter;
 use super::input::{FileProblem, Input, Pair, Records, SAVE_AS_UTF_8, bad_line};
 use crate::command::escape;
-use crate::command::grammar::{FileFormat, FileLayout};
+use crate::command::grammar::FileLayout;
 use crate::command::numbers::plural;
 use crate::command::response::LoadReport;
 
@@ -121,8 +121,9 @@ impl Records for TableReader {
 
     fn describe(&self, report: &mut LoadReport) {
         let Some(columns) = &self.columns else { return };
-        if self.delimiter == b';' && self.layout.delimiter.is_none() {
-            report.notes.push("the columns are separated by semicolons".to_owned());
+        if b";|".contains(&self.delimiter) && self.layout.delimiter.is_none() {
+            let delimiter = char::from(self.delimiter);
+            report.notes.push(format!("the columns are separated by '{delimiter}'"));
         }
 
         let keys = columns.describe(columns.key);
@@ -153,12 +154,8 @@ impl Columns {
             return Err(FileProblem { problem: format!("line {line} has tabs"), remedy });
         }
         if first.len() < 2 && layout.value.is_none() {
-            let remedy = if layout.format == Some(FileFormat::Tsv) {
-                "check the delimiter, or add `--value 1` if the file is only a list of keys"
-            } else {
-                "name the delimiter, as in `--delimiter '|'`, or add `--value 1` if the file is \
-                 only a list of keys"
-            };
+            let remedy =
+                "check the delimiter, or add `--value 1` if the file is only a list of keys";
             return Err(FileProblem {
                 problem: format!("line {line} has only one column"),
                 remedy,
@@ -317,7 +314,9 @@ pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
 }
 
 fn listed(names: &[String]) -> String {
-    let names: Vec<_> = names.iter().map(|name| escape::abbreviated(name.as_bytes())).collect();
+    // The quotes show commas and leading spaces that belong to a name.
+    let quote = |name: &String| format!("'{}'", escape::abbreviated(name.as_bytes()));
+    let names: Vec<String> = names.iter().map(quote).collect();
     first_names(&names, NAMED_COLUMNS)
 }
 

@@ -89,7 +89,7 @@ proptest! {
     fn text_survives_every_format(
         format in prop::sample::select(FileFormat::ALL.to_vec()),
         keys in prop::collection::btree_map(
-            "[,;\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
+            "[,;|\"\t\r\n \\\\#1é\0\u{feff}]{1,4}",
             "[,;\"\t\r\n \\\\{}1é\0]{0,5}",
             0..5,
         ),
@@ -300,13 +300,18 @@ fn csv_delimiter_is_detected() {
         ";price",
         "\u{feff}\"a,\"\"b\"\",\nc\";price",
         "sep=;\r\na,b;price",
+        "SEP=;\na,b;price\nmilk,whole;2",
     ];
     let commas =
         ["item,a;b;c", "\"a;b\",price", "27\" wide,price", "a, b; c\nmilk,2", "sep=,\na;b,c"];
 
-    for (headers, row, value) in
-        [(&semicolons[..], "tea;3,50", "3,50"), (&commas[..], "tea,3;50", "3;50")]
-    {
+    let bars = ["item|price", "item, name|price; net\nmilk|2"];
+
+    for (headers, row, value) in [
+        (&semicolons[..], "tea;3,50", "3,50"),
+        (&commas[..], "tea,3;50", "3;50"),
+        (&bars[..], "tea|3,50", "3,50"),
+    ] {
         for header in headers {
             let content = format!("{header}\r\n{row}");
             let (mut cluster, result) = loaded_as(Some(FileFormat::Csv), content.as_bytes());
@@ -325,6 +330,7 @@ fn ambiguous_delimiter_must_be_named() {
         "\u{feff}item;price,net\r\n\r\ntea;3,50",
         "a,b;\"c\nd\"\n1,2;3\n",
         "tea;3,50",
+        "Name, Vorname|Alter\nMeier, Hans|34\nMeier, Eva|29\n",
         "a,b;c\nneither\n",
         &late_difference,
     ] {
@@ -363,7 +369,9 @@ fn delimiter_detection_ends_with_the_file() {
 
 #[test]
 fn first_line_of_another_format_gets_a_hint() {
-    for (line, hint) in [("{}", "--as jsonl"), ("[1]", "jq -c"), ("a,b", "--as csv")] {
+    for (line, hint) in
+        [("{}", "--as jsonl"), ("[1]", "jq -c"), ("a,b", "--as csv"), ("a|b", "--as csv")]
+    {
         assert_refused(line.as_bytes(), hint);
         let later = loaded(format!("a\t1\n{line}").as_bytes()).1.unwrap_err().to_string();
         assert!(later.contains("fix the line"), "{later}");

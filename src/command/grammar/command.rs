@@ -89,13 +89,13 @@ impl FileFormat {
 
 kvsim_core::types::named_enum! {
     /// The character between the cells of a CSV file.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum Delimiter {
         /// The delimiter of RFC 4180, which `dump` writes.
         Comma = ",",
         /// The delimiter of spreadsheets in languages with a decimal comma.
         Semicolon = ";",
-        /// A vertical bar. It is never detected.
+        /// The default delimiter of sqlite3.
         Bar = "|",
     }
 }

@@ -99,8 +99,8 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
     option(
         "--delimiter",
         required("CHAR", ArgKind::Delimiter),
-        "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: a comma or a semicolon, \
-         whichever fits the first rows)",
+        "the delimiter of a CSV file: `','`, `';'` or `'|'` (default: the one that fits the \
+         first rows)",
     ),
     option(
         "--key",
