@@ -23,8 +23,10 @@ const LAYERS: &[&[&str]] = &[
     &["engine", "guide"],
     // kvsim-sim
     &["cluster"],
-    &["history"],
-    &["api"],
+    &["record"],
+    &["check"],
+    &["world", "history"],
+    &["api", "bounded"],
     // kvsim-core
     &["embedded"],
     &["error"],
@@ -38,13 +40,10 @@ const LAYERS: &[&[&str]] = &[
 /// the import, and why.
 const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (&["storage"], "crate::ring", "a disk knows ranges of tokens, not their owners"),
+    (REAL, "kvsim_sim::cluster", "real processes do not depend on the simulator"),
+    (REAL, "kvsim_sim::world", "real processes do not depend on the simulator"),
     (
-        &["server/node", "engine"],
-        "kvsim_sim::cluster",
-        "real processes do not depend on the simulator",
-    ),
-    (
-        &["engine", "cluster", "history", "api"],
+        &["engine", "cluster", "record", "check", "world", "history", "api"],
         "kvsim_core::embedded",
         "the backends do not depend on each other",
     ),
@@ -62,10 +61,8 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (THREADED, "std::sync", "take it from `types::sync`, or shuttle does not see it"),
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
+const REAL: &[&str] = &["server/node", "engine"];
 const CLUSTER_PARTS: &[&str] = &[
-    "cluster/world",
-    "cluster/check/",
-    "cluster/record/",
     "cluster/view.rs",
     "cluster/observers.rs",
     "cluster/effects.rs",
@@ -75,7 +72,8 @@ const CLUSTER_PARTS: &[&str] = &[
     "cluster/interrupt.rs",
 ];
 const CLOCKLESS: &[&str] = &[
-    "page", "command", "cluster", "history", "api", "error", "node", "protocol", "storage", "ring",
+    "page", "command", "cluster", "record", "check", "world", "history", "api", "error", "node",
+    "protocol", "storage", "ring",
 ];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 

@@ -9,10 +9,10 @@
 //! [`Cluster::put`] hands a request to a coordinator (`requests.rs`), and [`Cluster::add_node`]
 //! hands a command to the leader (`admin/job.rs`).
 //!
-//! - `World` owns the hosts, network, disks, faults, clock and event queue. It reports what happens
-//!   as observations.
-//! - `Observers` owns the consumers of observations: checkers (`check/`), trace and metrics
-//!   (`record/`), client history.
+//! - [`World`] owns the hosts, network, disks, faults, clock and event queue. It reports what
+//!   happens as observations.
+//! - `Observers` owns the consumers of observations: the [checkers](crate::check), the
+//!   [trace and metrics](crate::record), and the client history.
 //! - `Replies` owns the replies that have not been collected yet.
 //! - `WorkloadState` owns the simulated background clients.
 //! - `ChangeLog` owns the ring change in progress, and the results of earlier ones.
@@ -37,7 +37,6 @@ mod availability;
 mod backend;
 mod builder;
 mod change;
-pub mod check;
 mod data_dir;
 mod dispatch;
 mod effects;
@@ -48,7 +47,6 @@ mod interrupt;
 mod lifecycle;
 pub mod observers;
 mod preload;
-pub mod record;
 mod recording;
 mod replies;
 mod requests;
@@ -57,9 +55,7 @@ mod session;
 mod stepping;
 pub mod view;
 mod workload;
-pub mod world;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -70,29 +66,30 @@ use kvsim_core::types::{Duration, Key, LimitError, Time, Value};
 use self::interrupt::InterruptState;
 use self::observers::Observers;
 use self::view::WorldView;
-use self::world::World;
-use self::world::event::SimEvent;
-use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::{
     AdminCommand, AdminResult, CheckReport, Error, OpReport, OpenReport, OpenTransactions,
     Placement, ReadReport, RequestOptions, RingChangeReport, WriteReport,
 };
+use crate::world::World;
+use crate::world::disks::ClusterDir;
+use crate::world::event::SimEvent;
+use crate::world::observation::{LossCause, Observation, Sink};
 
 pub use crate::api::workload::MAX_CLIENTS;
+pub use crate::record::trace::EventKind;
+pub use crate::world::capacity::{Capacity, ServiceTime};
+pub use crate::world::clients::MAX_IN_FLIGHT;
+pub use crate::world::config::{Backing, ClusterConfig, TestOptions};
+pub use crate::world::trap::{Trap, TrapEffect, TrapEvent};
 pub use admin::job::AdminJob;
 pub use builder::ClusterBuilder;
 pub use inspect::Inspector;
 pub use interrupt::ReplayPoint;
-pub use record::trace::EventKind;
 pub use recording::Records;
 pub use requests::Clients;
 pub use rig::Rig;
 pub use session::SessionControl;
 pub use workload::WorkloadState;
-pub use world::capacity::{Capacity, ServiceTime};
-pub use world::clients::MAX_IN_FLIGHT;
-pub use world::config::{Backing, ClusterConfig, TestOptions};
-pub use world::trap::{Trap, TrapEffect, TrapEvent};
 
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives
 /// the same run.
@@ -176,7 +173,7 @@ impl Cluster {
         interrupt: Arc<AtomicBool>,
     ) -> Result<(Cluster, OpenReport), Error> {
         config.validate()?;
-        let (dir, names) = world::disks::ClusterDir::open(&mut config, backing)?;
+        let (dir, names) = ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
         let mut cluster = Cluster {
@@ -399,10 +396,5 @@ impl Cluster {
     }
 }
 
-/// Appends `item`. If the queue already holds `max` items, evicts and returns the oldest.
-#[inline]
-fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, max: usize) -> Option<T> {
-    let oldest = if queue.len() >= max { queue.pop_front() } else { None };
-    queue.push_back(item);
-    oldest
-}
+#[cfg(test)]
+mod tests;

@@ -44,8 +44,12 @@
 #![allow(missing_docs, reason = "most fields are explained by their type or variant")]
 
 pub mod api;
+mod bounded;
+pub mod check;
 pub mod cluster;
 pub mod history;
+pub mod record;
+pub mod world;
 
 #[doc(inline)]
 pub use api::{

@@ -15,8 +15,8 @@ use kvsim_core::types::{Duration, Level, named_enum};
 use kvsim_sim::api::{
     AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope,
 };
-use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{AdminJob, Cluster, ClusterConfig, TestOptions, Trap, TrapEffect};
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@
 use kvsim_core::types::Duration;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_sim::api::{DiskCorruption, Fault, MessageKind};
-use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 use super::draw::pick;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};

@@ -53,11 +53,11 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hlc::is_from_future;
 use kvsim_core::types::{Epoch, Key, NodeId, Time, Version, Violation};
 use kvsim_sim::api::{CheckReport, MessageKind};
+use kvsim_sim::check::rules::membership::{MemberBelief, MembershipChecker};
 use kvsim_sim::cluster::Cluster;
-use kvsim_sim::cluster::check::rules::membership::{MemberBelief, MembershipChecker};
 use kvsim_sim::cluster::observers::Observer;
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::observation::Observation;
+use kvsim_sim::world::observation::Observation;
 
 use self::availability::Impairments;
 use self::changes::ChangeTraffic;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use kvsim_core::types::{Key, Level, NodeId};
 
-use super::check::ack_history::AckHistory;
-use super::world::World;
 use crate::api::{Availability, NodeState};
+use crate::check::ack_history::AckHistory;
+use crate::world::World;
 
 /// Counts the unavailable keys. Returns `None` if all nodes serve and there is no partition.
 ///

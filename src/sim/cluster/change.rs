@@ -36,10 +36,10 @@ use kvsim_core::types::{Key, NodeId, Time};
 
 use self::progress::aborted;
 use super::observers::Observers;
-use super::world::World;
-use super::world::observation::{ChangeOrigin, Observation, Sink};
 use crate::api::movement::MoveTracker;
 use crate::api::{AdminCommand, AdminResult, Error, PairReport, RepairReport, RingChangeReport};
+use crate::world::World;
+use crate::world::observation::{ChangeOrigin, Observation, Sink};
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]

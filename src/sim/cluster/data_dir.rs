@@ -38,11 +38,11 @@ use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
 use super::lifecycle::{create_founders, hurry_election};
-use super::world::World;
-use super::world::disks::{ClusterDir, files_remain};
-use super::world::observation::{Observation, Sink};
 use crate::api::movement::lost_keys_note;
 use crate::api::{Error, OpenReport};
+use crate::world::World;
+use crate::world::disks::{ClusterDir, files_remain};
+use crate::world::observation::{Observation, Sink};
 
 /// The result of reading all logs once.
 #[derive(Debug, Default)]

@@ -12,11 +12,11 @@ use kvsim_core::types::{Key, NodeId};
 
 use super::Cluster;
 use super::change::{ObservedChange, Removal};
-use super::world::event::SimEvent;
-use super::world::host::is_in_own_topology;
-use super::world::observation::{Observation, Sink};
 use crate::api::workload::WorkloadRequest;
 use crate::api::{AdminCommand, Error, KeyAction, RequestOptions};
+use crate::world::event::SimEvent;
+use crate::world::host::is_in_own_topology;
+use crate::world::observation::{Observation, Sink};
 
 impl Cluster {
     /// Runs one event, and carries out the outputs of the node that has handled it.

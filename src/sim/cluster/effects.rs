@@ -18,11 +18,11 @@ use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::types::NodeId;
 
-use super::push_bounded;
-use super::world::World;
-use super::world::clients::MAX_IN_FLIGHT;
-use super::world::observation::Observation;
 use crate::api::Absence;
+use crate::bounded::push_bounded;
+use crate::world::World;
+use crate::world::clients::MAX_IN_FLIGHT;
+use crate::world::observation::Observation;
 
 /// What the running command has started.
 #[derive(Debug, Default)]

@@ -1,11 +1,11 @@
-//! The commands that inject and end faults. The [world](super::world::faults) carries them out.
+//! The commands that inject and end faults. The [world](crate::world::faults) carries them out.
 
 use super::Cluster;
-use super::check::ack_history::loss_reports;
-use super::world::observation::Crash;
 use crate::api::{
     DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
 };
+use crate::check::ack_history::loss_reports;
+use crate::world::observation::Crash;
 
 /// Fault injection. A method that takes a name returns E133 for an unknown node, and E136 if it
 /// needs the node's process and the node is down.

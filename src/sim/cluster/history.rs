@@ -14,9 +14,9 @@ use std::sync::Arc;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{NodeId, Time};
 
-use super::world::World;
 use crate::api::{Error, OpReport};
 use crate::history::{HistoryRecorder, Ownership, Ticket};
+use crate::world::World;
 
 /// The default history is off: its recorder has no room, so it counts as full.
 #[derive(Debug, Default)]

@@ -22,11 +22,7 @@ use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
 use super::change::progress::no_leader_reason;
 use super::observers::{Observer, Observers};
-use super::record::explain::event_report;
-use super::record::recorder::Recorder;
-use super::record::recorder::logs::{describe, describe_loss};
 use super::replies::Replies;
-use super::world::World;
 use super::{EventKind, WorkloadState, availability};
 use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
 use crate::api::recording::Recording;
@@ -39,6 +35,10 @@ use crate::api::{
     VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
+use crate::record::explain::event_report;
+use crate::record::recorder::Recorder;
+use crate::record::recorder::logs::{describe, describe_loss};
+use crate::world::World;
 
 /// The most records or values that one answer lists.
 const MAX_ROWS: usize = 5_000;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use kvsim_core::types::Time;
 
-use super::world::World;
+use crate::world::World;
 
 /// The point at which a replayed command stops, so that it ends as it did the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

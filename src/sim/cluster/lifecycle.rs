@@ -9,8 +9,8 @@ use kvsim_core::storage::store::RecoveredState;
 use kvsim_core::types::{Duration, NodeId};
 
 use super::Cluster;
-use super::world::observation::{Observation, Sink};
 use crate::api::{Error, RestartReport};
+use crate::world::observation::{Observation, Sink};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,23 +1,23 @@
-//! The consumers of the world's [observations](super::world::observation).
+//! The consumers of the world's [observations](crate::world::observation).
 
 use std::any::Any;
 use std::fmt::Debug;
 
 use kvsim_core::types::{Key, NodeId, Version, Violation};
 
-use super::check::Checkers;
 use super::effects::Effects;
 use super::history::SimHistory;
-use super::record::activity::ActivityLog;
-use super::record::metrics::Metrics;
-use super::record::recorder::Recorder;
-use super::record::storage::StorageTracer;
-use super::record::trace::Trace;
 use super::view::WorldView;
-use super::world::World;
-use super::world::observation::{Observation, Sink};
 use crate::api::CheckReport;
 use crate::api::workload::FaultLog;
+use crate::check::Checkers;
+use crate::record::activity::ActivityLog;
+use crate::record::metrics::Metrics;
+use crate::record::recorder::Recorder;
+use crate::record::storage::StorageTracer;
+use crate::record::trace::Trace;
+use crate::world::World;
+use crate::world::observation::{Observation, Sink};
 
 /// Passes each observation to all consumers.
 #[derive(Debug, Default)]

@@ -14,9 +14,9 @@ use std::task::Poll;
 use kvsim_core::types::{Key, Level, NodeId};
 
 use super::Cluster;
-use super::world::World;
 use crate::api::workload::preloaded_value;
 use crate::api::{ClientsOptions, Error, KeyAction, RequestOptions, StorageError};
+use crate::world::World;
 
 impl Cluster {
     /// Writes the missing keys of simulated clients, then starts the clients. They run whenever

@@ -1,15 +1,15 @@
-//! Controls the [records](super::record): the trace, the client history and the recording for the
+//! Controls the [records](crate::record): the trace, the client history and the recording for the
 //! page.
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, Time};
 
 use super::observers::Observers;
-use super::record::recorder::Recorder;
-use super::record::storage::StorageTracer;
-use super::world::World;
 use crate::api::recording::RecordedEvent;
 use crate::api::{Error, Explanation, OpReport};
+use crate::record::recorder::Recorder;
+use crate::record::storage::StorageTracer;
+use crate::world::World;
 
 /// Chooses what is recorded, and adds narration. It only reads the world, so it cannot change the
 /// run.

@@ -16,12 +16,12 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, KeyChange, KeyWrite};
 
 use super::history::SimHistory;
-use super::record::trace::Trace;
-use super::world::World;
 use crate::api::{
     CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind,
     RequestSender, StoppedRequest, StorageError,
 };
+use crate::record::trace::Trace;
+use crate::world::World;
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {

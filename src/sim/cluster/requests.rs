@@ -20,12 +20,12 @@ use self::report::{CoordinatorFacts, read_report, timeout_error, why_silent, wri
 use super::observers::Observers;
 use super::replies::Replies;
 use super::workload::WorkloadState;
-use super::world::World;
-use super::world::clients::{MAX_IN_FLIGHT, PendingClient};
-use super::world::event::SimEvent;
-use super::world::observation::{Observation, Sink};
 use crate::api::stats::OpStatus;
 use crate::api::{Absence, ClientsReport, Error, OpReport, RequestOptions, TransactionReport};
+use crate::world::World;
+use crate::world::clients::{MAX_IN_FLIGHT, PendingClient};
+use crate::world::event::SimEvent;
+use crate::world::observation::{Observation, Sink};
 
 /// The caller's requests and the simulated clients. It cannot call a node or run events.
 #[derive(Debug)]

@@ -2,10 +2,10 @@
 
 use super::change::ChangeLog;
 use super::observers::{Observer, Observers};
-use super::world::World;
-use super::world::disk_faults::DiskFailure;
 use super::{Capacity, Trap};
 use crate::api::{DiskCorruption, Error};
+use crate::world::World;
+use crate::world::disk_faults::DiskFailure;
 
 /// Attaches an observer, and injects the faults that no command offers. It cannot run events.
 #[derive(Debug)]

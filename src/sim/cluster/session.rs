@@ -15,18 +15,18 @@ use kvsim_core::types::prose::list;
 use super::Capacity;
 use super::admin::settle;
 use super::change::ChangeLog;
-use super::check::state::StateCheck;
 use super::effects::Effects;
 use super::interrupt::{InterruptState, ReplayPoint};
 use super::observers::Observers;
 use super::replies::Replies;
 use super::view::WorldView;
-use super::world::World;
 use crate::api::backend::unsupported;
 use crate::api::{
     Activity, AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting,
     SettingChange, StoppedRequest,
 };
+use crate::check::state::StateCheck;
+use crate::world::World;
 
 /// The controls that the prompt needs beyond the library API. None of them runs events.
 #[derive(Debug)]

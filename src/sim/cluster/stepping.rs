@@ -11,9 +11,9 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Duration, ErrorCode, Time};
 
 use super::effects::{Effects, find_misjudged, is_electing, is_misjudged};
-use super::world::observation::{Observation, Sink};
 use super::{Cluster, ReplayPoint};
 use crate::api::{Error, EventReport, HealScope, OpReport};
+use crate::world::observation::{Observation, Sink};
 
 /// The longest wait for a command's effects, or for a shutdown. Gossip and an election together
 /// need less, unless faults disturb them.

@@ -13,18 +13,18 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Duration, Key, NodeId, Time, Version, Violation};
 
-use super::check::ack_history::AckHistory;
-use super::check::rules::election::VoterPromises;
-use super::check::{Checkers, disks, truth};
-use super::record::metrics::Metrics;
-use super::world::World;
-use super::world::clients::PendingClient;
-use super::world::event::SimEvent;
-use super::world::faults::Faults;
-use super::world::hosts::Hosts;
-use super::world::network::Network;
 use super::{ClusterConfig, TestOptions};
 use crate::api::{AnomalyCounts, OperationCounts};
+use crate::check::ack_history::AckHistory;
+use crate::check::rules::election::VoterPromises;
+use crate::check::{Checkers, disks, truth};
+use crate::record::metrics::Metrics;
+use crate::world::World;
+use crate::world::clients::PendingClient;
+use crate::world::event::SimEvent;
+use crate::world::faults::Faults;
+use crate::world::hosts::Hosts;
+use crate::world::network::Network;
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than
 /// any node sees. It dereferences to the [`World`], for the queries that involve several parts.

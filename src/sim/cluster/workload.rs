@@ -19,7 +19,7 @@
 //! random stream, so they do not disturb the network's.
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to
-//! the [ack history](super::check::ack_history). That can happen at level ONE. With quorum reads
+//! the [ack history](crate::check::ack_history). That can happen at level ONE. With quorum reads
 //! and writes, it happens only if a clock is wrong or replicas have lost data.
 //!
 //! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its
@@ -38,15 +38,15 @@ use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time};
 
 use self::key_set::KeySet;
 use super::observers::Observers;
-use super::world::World;
-use super::world::event::SimEvent;
-use super::world::observation::{Observation, Sink};
-use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
     CacheReads, ClientsOptions, ClientsReport, Error, KeyRequest, Load, MAX_RATE, NodeUtilisation,
     OpReport, RequestOptions, ValueSource,
 };
+use crate::world::World;
+use crate::world::event::SimEvent;
+use crate::world::observation::{Observation, Sink};
+use crate::world::queue::EventId;
 
 /// The least average time between two requests of all clients together.
 const PACE: Duration = Duration::from_micros(1_000_000 / MAX_RATE as u64);

@@ -28,7 +28,7 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Duration, Epoch, Invariant, NodeId, Replicas, Time, Violation};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{DiskFault, Fault};
-use kvsim_sim::cluster::check::rules::{asked, shown};
+use kvsim_sim::check::rules::{asked, shown};
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;

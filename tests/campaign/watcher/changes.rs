@@ -18,7 +18,7 @@ use kvsim_core::protocol::ring_change::{
 };
 use kvsim_core::types::{Duration, Epoch, Invariant, NodeId, Time, Violation};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::check::rules::shown;
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;

@@ -6,9 +6,9 @@ use kvsim_core::protocol::envelope::Envelope;
 use kvsim_core::protocol::membership::MemberView;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Duration, Epoch, Invariant, NodeId, Violation};
-use kvsim_sim::cluster::check::rules::election::check_elected;
-use kvsim_sim::cluster::check::rules::membership::{GroundTruth, MemberBelief};
-use kvsim_sim::cluster::check::truth::{believed, is_removed, promises_in_memory};
+use kvsim_sim::check::rules::election::check_elected;
+use kvsim_sim::check::rules::membership::{GroundTruth, MemberBelief};
+use kvsim_sim::check::truth::{believed, is_removed, promises_in_memory};
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;

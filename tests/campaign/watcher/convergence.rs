@@ -5,9 +5,9 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::ring::topology::TopologyRecord;
 use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Entry, Invariant, Key, NodeId, TokenRange, Version, Violation};
+use kvsim_sim::check::rules::{shown, shown_version};
+use kvsim_sim::check::truth::believed;
 use kvsim_sim::cluster::Cluster;
-use kvsim_sim::cluster::check::rules::{shown, shown_version};
-use kvsim_sim::cluster::check::truth::believed;
 use kvsim_sim::cluster::view::WorldView;
 
 /// Describes the first thing that background work has yet to do: elect a leader, end a ring change,

@@ -8,8 +8,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
-use kvsim_sim::cluster::check::disks::written_promises;
-use kvsim_sim::cluster::check::rules::election::VoterPromises;
+use kvsim_sim::check::disks::written_promises;
+use kvsim_sim::check::rules::election::VoterPromises;
 use kvsim_sim::cluster::view::WorldView;
 
 /// Returns a function that gives the version of a key on a node's disk. It reads each disk at most

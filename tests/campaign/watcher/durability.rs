@@ -15,7 +15,7 @@ use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply};
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Epoch, Invariant, Key, Level, NodeId, Time, Version, Violation};
-use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::observers::Observer;
 use kvsim_sim::cluster::view::WorldView;
 

@@ -5,7 +5,7 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{NodeId, Time};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::observation::Crash;
+use kvsim_sim::world::observation::Crash;
 
 use super::Watcher;
 

@@ -11,9 +11,9 @@ use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
 use kvsim_core::types::{ErrorCode, Key, NodeId, Version};
 use kvsim_sim::api::{Error, HintOutcome};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::event::SimEvent;
-use kvsim_sim::cluster::world::host::HostProcess;
-use kvsim_sim::cluster::world::observation::{ChangeOrigin, Crash, Observation};
+use kvsim_sim::world::event::SimEvent;
+use kvsim_sim::world::host::HostProcess;
+use kvsim_sim::world::observation::{ChangeOrigin, Crash, Observation};
 
 use super::Watcher;
 use super::control_plane::StateBefore;

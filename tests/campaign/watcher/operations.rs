@@ -39,9 +39,9 @@ use kvsim_core::types::{
     Duration, Entry, Epoch, Invariant, Level, NodeId, Replicas, Time, Version, Violation,
 };
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::cluster::check::rules::{is_majority, needed, shortfall, shown, shown_version};
+use kvsim_sim::check::rules::{is_majority, needed, shortfall, shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::clients::PendingClient;
+use kvsim_sim::world::clients::PendingClient;
 
 use super::Watcher;
 

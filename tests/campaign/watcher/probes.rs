@@ -15,8 +15,8 @@ use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::{ErrorCode, Key, Level, NodeId, Version, named_enum};
 use kvsim_sim::api::HintOutcome;
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 use super::Watcher;
 use super::convergence::stale_replica;

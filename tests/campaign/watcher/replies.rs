@@ -23,9 +23,9 @@ use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::types::{
     CacheMode, Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation,
 };
-use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 use super::Watcher;
 use super::disks::epoch_on_disk;

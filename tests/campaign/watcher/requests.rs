@@ -26,7 +26,7 @@ use kvsim_core::protocol::message::Request;
 use kvsim_core::types::{
     Epoch, Invariant, Key, NodeId, Time, Token, TokenRange, Version, Violation,
 };
-use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;

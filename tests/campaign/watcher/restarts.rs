@@ -22,12 +22,12 @@ use kvsim_core::storage::store::Store;
 use kvsim_core::types::{
     Entry, Epoch, Invariant, Key, NodeId, RangeFloor, TokenRange, Version, Violation,
 };
-use kvsim_sim::cluster::check::disks::written_promises;
-use kvsim_sim::cluster::check::rules::election::VoterPromises;
-use kvsim_sim::cluster::check::rules::shown;
-use kvsim_sim::cluster::check::truth::promises_in_memory;
+use kvsim_sim::check::disks::written_promises;
+use kvsim_sim::check::rules::election::VoterPromises;
+use kvsim_sim::check::rules::shown;
+use kvsim_sim::check::truth::promises_in_memory;
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::world::observation::Crash;
+use kvsim_sim::world::observation::Crash;
 
 use super::Watcher;
 use super::probes::Probe;

@@ -20,7 +20,7 @@ use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Entry, Invariant, Level, RunId, TokenRange};
 use kvsim_sim::api::RequestOptions;
-use kvsim_sim::cluster::check::ack_history::{AckHistory, UnsyncedLoss};
+use kvsim_sim::check::ack_history::{AckHistory, UnsyncedLoss};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::rules::QuorumClaim;

@@ -15,7 +15,7 @@
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::types::{Entry, Invariant, Key, NodeId, Version, Violation};
-use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::check::rules::shown;
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;

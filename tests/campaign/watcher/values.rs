@@ -8,8 +8,8 @@ use kvsim_core::protocol::message::{Reply, Request};
 use kvsim_core::types::{
     Entry, Epoch, Invariant, Key, NodeId, RangeFloor, Replicas, Version, Violation,
 };
-use kvsim_sim::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
-use kvsim_sim::cluster::check::rules::{asked, shown};
+use kvsim_sim::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+use kvsim_sim::check::rules::{asked, shown};
 use kvsim_sim::cluster::observers::Observer;
 use kvsim_sim::cluster::view::WorldView;
 

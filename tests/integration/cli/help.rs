@@ -5,7 +5,7 @@ use kvsim::command::grammar::{HelpSubject, SPECS, find as find_spec};
 use kvsim::command::help::text as help_text;
 use kvsim::command::parse;
 use kvsim::command::split::statements;
-use kvsim_sim::cluster::record::trace::EventKind;
+use kvsim_sim::record::trace::EventKind;
 
 use crate::cli::{kvsim, text};
 

@@ -6,8 +6,8 @@ use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::MessageKind;
-use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 use super::workload::assert_sound;
 use super::{add_nodes, at, cluster_of, open_segmented, small};

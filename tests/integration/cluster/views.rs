@@ -9,7 +9,7 @@ use kvsim_core::protocol::membership::{MemberState, MembershipOptions};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Inspection, MembersReport, NodeState};
-use kvsim_sim::cluster::record::trace::EventKind;
+use kvsim_sim::record::trace::EventKind;
 
 use super::workload::assert_sound;
 use super::{cluster_of, hint_of, small};

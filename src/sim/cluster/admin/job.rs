@@ -36,8 +36,8 @@ use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeRepo
 use crate::cluster::Cluster;
 use crate::cluster::change::{ChangeWaiter, move_report, track};
 use crate::cluster::lifecycle::{create_founders, hurry_election};
-use crate::cluster::world::World;
-use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
+use crate::world::World;
+use crate::world::observation::{ChangeOrigin, Observation, Sink};
 
 /// An [`AdminCommand`] in progress.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use super::wait::{LEADER_TIMEOUT, WaitTimer, poll_change};
 use crate::api::Error;
 use crate::cluster::Cluster;
 use crate::cluster::change::ChangeLog;
-use crate::cluster::world::World;
+use crate::world::World;
 
 /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the
 /// operator, also on the tasks that the leader has ended meanwhile.

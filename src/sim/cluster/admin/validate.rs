@@ -12,7 +12,7 @@ use kvsim_core::types::NodeId;
 
 use crate::api::{AdminCommand, Error};
 use crate::cluster::change::ChangeLog;
-use crate::cluster::world::World;
+use crate::world::World;
 
 /// Returns the member that `name` would become, or the reason why it cannot join now.
 pub(in crate::cluster) fn joiner(

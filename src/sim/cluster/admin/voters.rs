@@ -29,8 +29,8 @@ use super::validate::removal_of;
 use super::wait::{WaitTimer, may_wait, poll_change};
 use crate::api::{AdminCommand, Error};
 use crate::cluster::Cluster;
-use crate::cluster::world::World;
-use crate::cluster::world::observation::{Observation, Sink};
+use crate::world::World;
+use crate::world::observation::{Observation, Sink};
 
 /// Returns true if the `nodes` are down, and their forced removal needs a remedy before it can
 /// begin.

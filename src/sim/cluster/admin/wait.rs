@@ -12,8 +12,8 @@ use kvsim_core::types::{Duration, NodeId, Time};
 
 use crate::api::Error;
 use crate::cluster::Cluster;
-use crate::cluster::world::host::Host;
-use crate::cluster::world::observation::ChangeOrigin;
+use crate::world::host::Host;
+use crate::world::observation::ChangeOrigin;
 
 /// The longest wait for a change: enough virtual time to copy any amount of data that fits into
 /// memory.

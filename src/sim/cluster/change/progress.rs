@@ -12,8 +12,8 @@ use kvsim_core::types::prose::list;
 
 use super::{ChangeLog, ObservedChange, machine};
 use crate::api::{Absence, ChangeUnderWay, Error, LostMajority, NoLeaderReason};
-use crate::cluster::world::World;
-use crate::cluster::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
+use crate::world::World;
+use crate::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
 
 impl ChangeLog {
     /// Returns the stage (if it is in one) and the percent done of the change in progress.

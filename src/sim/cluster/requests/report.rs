@@ -8,9 +8,9 @@ use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::types::{Entry, NodeId, Time};
 
 use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, WriteReport};
-use crate::cluster::check::ack_history::{AckHistory, loss_reports, write_summary};
-use crate::cluster::world::World;
-use crate::cluster::world::clients::PendingClient;
+use crate::check::ack_history::{AckHistory, loss_reports, write_summary};
+use crate::world::World;
+use crate::world::clients::PendingClient;
 
 /// Describes a write that the coordinator `node` has acknowledged.
 pub(super) fn write_report(

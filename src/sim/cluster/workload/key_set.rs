@@ -9,9 +9,9 @@ use kvsim_core::types::Key;
 use super::memory::check_memory;
 use crate::api::workload::{client_key, is_padded_to};
 use crate::api::{ClientsOptions, Error};
+use crate::check::ack_history::AckHistory;
 use crate::cluster::availability::keys_without_replica;
-use crate::cluster::check::ack_history::AckHistory;
-use crate::cluster::world::World;
+use crate::world::World;
 
 /// The keys of one run.
 #[derive(Debug, Default)]

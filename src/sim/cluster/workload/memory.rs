@@ -4,7 +4,7 @@
 use kvsim_core::types::Duration;
 
 use crate::api::{ClientsOptions, Error, Load, MAX_RATE, Ycsb};
-use crate::cluster::world::World;
+use crate::world::World;
 
 /// Returns E401 if a run may need more than [`MAX_MEGABYTES`]. `own_keys` is the number of keys
 /// that its clients write.

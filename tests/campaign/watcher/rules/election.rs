@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kvsim_core::types::{Epoch, Invariant, NodeId, Violation};
-use kvsim_sim::cluster::check::rules::election::VoterPromises;
+use kvsim_sim::check::rules::election::VoterPromises;
 
 /// All the state in a voter's memory that an election message can change.
 #[derive(Clone, PartialEq, Eq, Debug)]

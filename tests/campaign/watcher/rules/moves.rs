@@ -11,8 +11,8 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::{Stage, TopologyRecord};
 use kvsim_core::types::{Epoch, Invariant, Level, NodeId, Replicas, Token, Version, Violation};
-use kvsim_sim::cluster::check::rules::moves::wrong_step;
-use kvsim_sim::cluster::check::rules::{Holds, shortfall, shown};
+use kvsim_sim::check::rules::moves::wrong_step;
+use kvsim_sim::check::rules::{Holds, shortfall, shown};
 
 use super::QuorumClaim;
 

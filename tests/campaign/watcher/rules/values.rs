@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::types::{Invariant, Level, NodeId, Replicas, Version, Violation};
-use kvsim_sim::cluster::check::rules::{Holds, needed, shortfall, shown, shown_version};
+use kvsim_sim::check::rules::{Holds, needed, shortfall, shown, shown_version};
 
 use super::QuorumClaim;
 

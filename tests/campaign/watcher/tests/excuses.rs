@@ -2,7 +2,7 @@
 //! that is a violation.
 
 use kvsim_sim::api::DiskCorruption;
-use kvsim_sim::cluster::check::rules::election::VoterPromises;
+use kvsim_sim::check::rules::election::VoterPromises;
 
 use super::*;
 use crate::watcher::convergence::unfinished_work;

@@ -8,9 +8,9 @@ use kvsim_core::protocol::ring_change::{ChangeOutcome, SILENCE_TIMEOUT};
 use kvsim_core::protocol::witness::{WalClaim, WalMark};
 use kvsim_core::types::{CacheMode, RangeDigest, RangeFloor};
 use kvsim_sim::api::{HealScope, MessageKind};
-use kvsim_sim::cluster::world::event::SimEvent;
-use kvsim_sim::cluster::world::observation::ChangeOrigin;
 use kvsim_sim::cluster::{TestOptions, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::world::event::SimEvent;
+use kvsim_sim::world::observation::ChangeOrigin;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! A node restarts with another state than it has promised.
 
 use kvsim_core::protocol::message::Reply;
-use kvsim_sim::cluster::world::observation::Crash;
+use kvsim_sim::world::observation::Crash;
 
 use super::*;
 

@@ -4,7 +4,7 @@ use kvsim::command::wrap::fold;
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::types::Duration;
-use kvsim_sim::cluster::record::trace::EventKind;
+use kvsim_sim::record::trace::EventKind;
 
 /// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 2] = ["bounds", "kinds of events"];

@@ -1,0 +1,137 @@
+//! Checks the guarantees of each reply: a read is not stale (KV-3), a write is not hidden (KV-10),
+//! and neither is late (KV-11).
+//!
+//! The first two compare an operation with its [*bound*](super::rules::values): the newest version
+//! of its key that was acknowledged at a majority level before the operation began. A read must
+//! find at least its bound. A write must get a version above its bound if the bound is from the
+//! future. Some faults excuse both, and the [`AckHistory`] knows which data they have destroyed.
+
+use kvsim_core::node::ClientAnswer;
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::hlc::is_from_future;
+use kvsim_core::protocol::operation::Outcome;
+use kvsim_core::types::{Duration, Invariant, Key, Level, NodeId, Time, Version, Violation};
+
+use super::ack_history::AckHistory;
+use super::rules::{asked, shown};
+use super::{Checkers, HasHeld};
+use crate::world::World;
+use crate::world::clients::PendingClient;
+
+impl Checkers {
+    /// KV-3: checks that the version which a read has `found` is not stale.
+    pub(crate) fn on_found(
+        &mut self,
+        world: &World,
+        id: OperationId,
+        node: NodeId,
+        key: &Key,
+        found: Option<Version>,
+        has_held: HasHeld,
+    ) {
+        let is_losing_quorum = self.is_quorum_being_removed(world, id, key, has_held);
+        let is_excused = |bound| {
+            is_losing_quorum || may_be_missed(world, &self.acks, key, bound, found.is_some())
+        };
+        let violation = self.values.on_found(id.0, key, node, found, is_excused);
+        self.report(world, violation);
+    }
+
+    /// Returns true if a forced removal is taking a quorum of the copies of a read's bound. The ack
+    /// history cannot excuse such a read, because it learns of the loss only when the removal ends.
+    fn is_quorum_being_removed(
+        &self,
+        world: &World,
+        read: OperationId,
+        key: &Key,
+        has_held: HasHeld,
+    ) -> bool {
+        // The topology lists the nodes as dead until the removal's last commit. From then until the
+        // removal ends, they are in `removed_by_force`.
+        let dead = &world.topology.record().dead;
+        if dead.is_empty() && self.removed_by_force.is_empty() {
+            return false;
+        }
+        let Some(bound) = self.values.settled_before(read.0) else { return false };
+
+        // Count the copies that leave with their nodes, and those that power losses have taken.
+        let mut lost_copies = 0;
+        for &node in world.hosts.ids() {
+            let is_removed = dead.contains(&node) || self.removed_by_force.contains(&node);
+            if (is_removed && has_held(node, key, bound)) || self.acks.has_lost(node, key, bound) {
+                lost_copies += 1;
+            }
+        }
+        lost_copies >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
+    }
+
+    /// KV-10: checks that no version from the future hides an acknowledged write that began at the
+    /// time `started`.
+    pub(super) fn check_not_hidden(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        answer: &ClientAnswer,
+        started: Time,
+    ) {
+        let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
+        let Some(bound) = self.values.settled_before(answer.operation.0) else { return };
+        if bound <= version {
+            return;
+        }
+
+        // An earlier write has the higher version `bound`, and so hides this write. The nodes
+        // should have noticed and retried above it, but only if two conditions hold.
+        //
+        // First, they could tell that `bound` is from the future. If a clock was set back during
+        // this write, they may have answered while `bound` still looked current.
+        let is_future =
+            is_from_future(bound, world.now_at(node)) && world.faults.clock_set_back < started;
+        // Second, they still had `bound`: the ack history expects it, and no node may have lost it.
+        let is_expected = self.acks.newest(&answer.key).is_some_and(|write| write.version >= bound);
+        let may_have_lost =
+            |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, bound);
+        if is_future && is_expected && !world.hosts.names().keys().any(may_have_lost) {
+            let subject = format!("acknowledges a write of {}", shown(&answer.key));
+            let expected = format!("one above the future-dated {bound}, which hides it");
+            let found = format!("version {version}");
+            let violation = Violation::new(Invariant::Kv10, subject, found, expected);
+            self.report(world, [violation.by(&[node])]);
+        }
+    }
+
+    /// KV-11: checks that a client was answered in time.
+    pub(super) fn on_answered(&mut self, world: &World, id: OperationId, client: &PendingClient) {
+        // A timer that is already due fires in the next microsecond.
+        let timeout = client.timeout() + Duration::from_micros(1);
+        let latency = world.now.since(client.started);
+        let violation = self.values.on_answered(id.0, client.coordinator, latency, timeout);
+        self.report(world, violation);
+    }
+}
+
+/// Returns true if a read of `key` may miss its `bound`. `has_found_entry` is true if the read has
+/// found an older entry instead.
+fn may_be_missed(
+    world: &World,
+    acks: &AckHistory,
+    key: &Key,
+    bound: Version,
+    has_found_entry: bool,
+) -> bool {
+    // The ack history forgets a write whose nodes were removed with their data. The key then has no
+    // acknowledged write, or, if the forgotten one was from the future, a later and lower one.
+    let Some(history) = acks.get(key) else { return true };
+    let Some(newest) = &history.acked else { return true };
+    if bound > newest.version {
+        return true;
+    }
+
+    // Otherwise the bound must have been removed by `clear --data`, deleted, or taken by too many
+    // power losses. A delete explains only a read that finds nothing, not an older entry.
+    let now = world.latest_clock();
+    let is_cleared = bound <= world.topology.record().cleared_before;
+    let may_be_deleted =
+        !has_found_entry && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now));
+    is_cleared || may_be_deleted || acks.has_lost_majority(key, newest, bound)
+}

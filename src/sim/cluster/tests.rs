@@ -1,0 +1,5 @@
+//! Tests of the checkers and the recorder that need a running cluster.
+
+mod recording;
+mod reply_checks;
+mod state_checks;
