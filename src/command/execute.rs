@@ -20,7 +20,7 @@ use kvsim_sim::api::{
 use super::bulk::{get, put};
 use super::files::{self, OpenFn};
 use super::grammar::{
-    BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand,
+    BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, SimulatorCommand,
 };
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
@@ -109,7 +109,7 @@ fn dispatch(
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
         Command::Fault(command) => change_fault(backend, command, open_input),
-        Command::Time(command) => match backend.simulator() {
+        Command::Simulator(command) => match backend.simulator() {
             Some(cluster) => simulate(cluster, command, progress),
             None => {
                 let servers = backend.servers().map_err(|_| unsupported("virtual time"))?;
@@ -136,7 +136,7 @@ fn sender_of(command: &Command) -> Option<RequestSender> {
 fn key_change_of(command: &Command) -> Option<&KeyChange> {
     match command {
         Command::Data(DataCommand::Change { change, .. }) => Some(change),
-        Command::Time(TimeCommand::Explain { action, .. }) => action.change(),
+        Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.change(),
         _ => None,
     }
 }
@@ -376,63 +376,63 @@ fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result
     })
 }
 
-/// Runs a time command on a real store, which can only wait.
+/// Runs a simulator command on a real store, which can only wait.
 fn pass_real_time(
     store: &mut dyn Servers,
-    command: TimeCommand,
+    command: SimulatorCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let mut report_progress = |waited, limit| progress(Milestone::Advanced(waited, limit));
     Ok(match command {
-        TimeCommand::Advance { duration } => {
+        SimulatorCommand::Advance { duration } => {
             if !store.wait(duration, &mut |waited| report_progress(waited, duration)) {
                 return Err(CommandError::Stopped { command: "advance", detail: String::new() });
             }
             Response::Store(StoreResponse::Waited(duration))
         }
-        TimeCommand::WaitFailover => {
+        SimulatorCommand::WaitFailover => {
             Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))
         }
-        TimeCommand::Clients(options) => Response::ClientsStarted {
+        SimulatorCommand::Clients(options) => Response::ClientsStarted {
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
             preload: None,
         },
-        TimeCommand::StopClients => {
+        SimulatorCommand::StopClients => {
             let report = store.stop_clients().ok_or(UsageError::NoClients)?;
             clients_ended(report, &Hints::PROMPT)
         }
         // For real stores, the session handles `check` itself.
-        TimeCommand::Check { .. }
-        | TimeCommand::Step { .. }
-        | TimeCommand::GoTo { .. }
-        | TimeCommand::ShowSettings { .. }
-        | TimeCommand::Configure(_)
-        | TimeCommand::Clock
-        | TimeCommand::Events { .. }
-        | TimeCommand::Log { .. }
-        | TimeCommand::Cache { .. }
-        | TimeCommand::Explain { .. } => return Err(unsupported("virtual time").into()),
+        SimulatorCommand::Check { .. }
+        | SimulatorCommand::Step { .. }
+        | SimulatorCommand::GoTo { .. }
+        | SimulatorCommand::ShowSettings { .. }
+        | SimulatorCommand::Configure(_)
+        | SimulatorCommand::Clock
+        | SimulatorCommand::Events { .. }
+        | SimulatorCommand::Log { .. }
+        | SimulatorCommand::Cache { .. }
+        | SimulatorCommand::Explain { .. } => return Err(unsupported("virtual time").into()),
     })
 }
 
 /// Runs a command that needs virtual time, or the state of the simulator.
 fn simulate(
     cluster: &mut Cluster,
-    command: TimeCommand,
+    command: SimulatorCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let now = cluster.now();
     Ok(match command {
-        TimeCommand::Advance { duration } => advance(cluster, duration, progress)?,
-        TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
+        SimulatorCommand::Advance { duration } => advance(cluster, duration, progress)?,
+        SimulatorCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
         // The session goes back in time by replaying. So `time` lies in the past only if a replay
         // on a different ring took longer than the original run.
-        TimeCommand::GoTo { time } => {
+        SimulatorCommand::GoTo { time } => {
             let target = time.max(now);
             advance(cluster, target.since(now), progress)?
         }
-        TimeCommand::Step { count } => {
+        SimulatorCommand::Step { count } => {
             let events = cluster.step_events(count);
             Response::Stepped {
                 events,
@@ -440,28 +440,30 @@ fn simulate(
                 in_flight: cluster.inspect().requests_in_flight(),
             }
         }
-        TimeCommand::Clients(options) => start_clients(cluster, options)?,
-        TimeCommand::StopClients => stop_clients(cluster)?,
-        TimeCommand::ShowSettings { name: Some(name) } => {
+        SimulatorCommand::Clients(options) => start_clients(cluster, options)?,
+        SimulatorCommand::StopClients => stop_clients(cluster)?,
+        SimulatorCommand::ShowSettings { name: Some(name) } => {
             Response::Settings(vec![cluster.config().setting(name)])
         }
-        TimeCommand::ShowSettings { name: None } => {
+        SimulatorCommand::ShowSettings { name: None } => {
             let settings = SettingName::ALL.into_iter().map(|name| cluster.config().setting(name));
             Response::Settings(settings.collect())
         }
-        TimeCommand::Configure(setting) => configure(cluster, setting)?,
-        TimeCommand::Clock => Response::Clock { now, event_hash: cluster.inspect().event_hash() },
-        TimeCommand::Events { limit, name, kind } => Response::Events(
+        SimulatorCommand::Configure(setting) => configure(cluster, setting)?,
+        SimulatorCommand::Clock => {
+            Response::Clock { now, event_hash: cluster.inspect().event_hash() }
+        }
+        SimulatorCommand::Events { limit, name, kind } => Response::Events(
             cluster.inspect().last_events(limit, name.as_deref(), kind.as_deref())?,
         ),
-        TimeCommand::Log { name, limit, all } => {
+        SimulatorCommand::Log { name, limit, all } => {
             Response::Log(Box::new(cluster.inspect().log_report(&name, limit, all)?))
         }
-        TimeCommand::Cache { name, limit } => {
+        SimulatorCommand::Cache { name, limit } => {
             Response::Cache(cluster.inspect().cache_report(&name, limit)?)
         }
-        TimeCommand::Check { lists_all } => check_invariants(cluster, lists_all, progress)?,
-        TimeCommand::Explain { operation, key, action, options, verbose } => {
+        SimulatorCommand::Check { lists_all } => check_invariants(cluster, lists_all, progress)?,
+        SimulatorCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
             let hints = Hints::new(cluster).for_change(action.change());
             let failure = match &explanation.answer {

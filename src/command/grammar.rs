@@ -22,7 +22,7 @@ pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
     DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand,
-    SessionCommand, TimeCommand, TransactionCommand,
+    SessionCommand, SimulatorCommand, TransactionCommand,
 };
 pub use table::SPECS;
 

@@ -29,7 +29,9 @@ use kvsim_sim::api::{
 };
 
 use super::availability::WITHOUT_TRANSACTIONS;
-use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
+use super::grammar::{
+    BulkCommand, DataCommand, OperatorCommand, SimulatorCommand, TransactionCommand,
+};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandBackend, CommandError, Hints, Response, UsageError, escape};
 
@@ -419,7 +421,7 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Bulk(BulkCommand::Count) => "count",
         Command::Bulk(BulkCommand::Keys) => "keys",
         Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
-        Command::Time(TimeCommand::Explain { action, .. }) => match action {
+        Command::Simulator(SimulatorCommand::Explain { action, .. }) => match action {
             KeyAction::Get => "explain get",
             KeyAction::Change(KeyChange::Increment(_)) => "explain incr",
             _ => "explain put",
@@ -430,7 +432,7 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Inspect(_)
         | Command::Operator(_)
         | Command::Fault(_)
-        | Command::Time(_)
+        | Command::Simulator(_)
         | Command::Session(_) => {
             return None;
         }

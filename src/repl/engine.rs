@@ -18,7 +18,9 @@ use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, L
 use super::progress::{Progress, Report};
 use super::{check_range, verdict};
 use crate::command::Hints;
-use crate::command::grammar::{BulkCommand, OperatorCommand, SessionCommand, Spec, TimeCommand};
+use crate::command::grammar::{
+    BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
+};
 use crate::command::{self, Command, CommandBackend, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
@@ -43,7 +45,7 @@ pub(super) fn run(
     let result = match command {
         // As the operator, kvsim records no history and starts no clients.
         command if cluster.is_operator() => run_plain(cluster, command, progress),
-        Command::Time(TimeCommand::Check { .. })
+        Command::Simulator(SimulatorCommand::Check { .. })
         | Command::Session(SessionCommand::CheckHistory) => check(cluster, progress),
         Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops),
         command => run_plain(cluster, command, progress),
@@ -108,7 +110,9 @@ fn run_plain(
 
     // Some commands need a report first, or change how keys are put.
     match &command {
-        Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
+        Command::Simulator(SimulatorCommand::Clients(_)) => {
+            report_clients(cluster.take_clients(), progress)?
+        }
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
             let note = "`dump` is not a backup, because it writes only plain values with keys of \
                         1 to 1,024 bytes";

@@ -11,7 +11,7 @@ use super::progress::{Progress, Report};
 use super::save::SaveTarget;
 use super::simulation::Simulation;
 use crate::command::grammar::{
-    DataCommand, HelpSubject, OperatorCommand, SessionCommand, TimeCommand,
+    DataCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
 };
 use crate::command::numbers::counted;
 use crate::command::{
@@ -135,7 +135,7 @@ impl Session {
                     "Delete all data in {place} and start a new cluster? This cannot be undone."
                 ))
             }
-            Command::Time(TimeCommand::GoTo { time })
+            Command::Simulator(SimulatorCommand::GoTo { time })
                 if let Some(simulation) = self.simulation() =>
             {
                 simulation.question_before_goto(*time)

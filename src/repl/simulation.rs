@@ -45,7 +45,7 @@ use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
 use super::{CtrlC, SessionOptions};
 use crate::command::cluster_flags::DEFAULT_NODES;
-use crate::command::grammar::{BulkCommand, SessionCommand, TimeCommand};
+use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
 use crate::command::{
     Command, CommandError, CommandResult, Effect, ParsedCommand, Response, UsageError,
@@ -162,12 +162,12 @@ impl Simulation {
         let mut result = match parsed.command {
             Command::Session(SessionCommand::Back { count }) => self.back(count, progress),
             Command::Session(SessionCommand::Redo { count }) => self.redo(count, progress),
-            Command::Time(TimeCommand::GoTo { time }) if time < now => {
+            Command::Simulator(SimulatorCommand::GoTo { time }) if time < now => {
                 self.go_back_to(time, progress)
             }
             // A `goto` to the present must not count as a change, which would discard the commands
             // that an earlier `goto` has undone.
-            Command::Time(TimeCommand::GoTo { time }) if time == now => {
+            Command::Simulator(SimulatorCommand::GoTo { time }) if time == now => {
                 let in_flight = self.cluster().inspect().requests_in_flight();
                 Ok(Response::Advanced {
                     activity: Vec::new(),
@@ -320,8 +320,10 @@ impl Simulation {
         // The entry stands for all calls so far.
         let duration = cluster.now().since(entry.outcome.began);
         entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
-        entry.action =
-            Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
+        entry.action = Action::Execute(
+            Command::Simulator(SimulatorCommand::Advance { duration }),
+            Effect::Waits,
+        );
         cluster.records().amend_narration(narration::command(entry.text()));
         self.running_advance = Some(entry);
 
@@ -595,7 +597,9 @@ fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file
 /// Stores the settings that the `entries` change. A replay applies them only to the cluster.
 fn store_settings(disk: &dyn Disk, entries: &[Entry]) -> Result<(), ReplayError> {
     for entry in entries {
-        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) = entry.action {
+        if let Action::Execute(Command::Simulator(SimulatorCommand::Configure(setting)), _) =
+            entry.action
+        {
             stored_settings::store(disk, setting).map_err(data_dir::disk_failed)?;
         }
     }

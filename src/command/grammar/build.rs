@@ -8,8 +8,8 @@ use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, Se
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
-    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, Spec, TimeCommand,
-    TransactionCommand, find,
+    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
+    Spec, TransactionCommand, find,
 };
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape, settings};
@@ -107,7 +107,7 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
         KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
         _ => OperationKind::Put,
     };
-    Ok(Command::Time(TimeCommand::Explain { operation, key, action, options, verbose }))
+    Ok(Command::Simulator(SimulatorCommand::Explain { operation, key, action, options, verbose }))
 }
 
 /// `clients N`, `clients --rate R` or `clients stop`
@@ -116,7 +116,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     if first.as_deref() == Some("stop") {
         return match args.spec.flags.iter().find(|flag| args.has(flag.name)) {
             Some(flag) => Err(args.bad_flag(flag.name, "cannot be used with `clients stop`")),
-            None => Ok(Command::Time(TimeCommand::StopClients)),
+            None => Ok(Command::Simulator(SimulatorCommand::StopClients)),
         };
     }
 
@@ -152,7 +152,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     };
     let size =
         |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
-    Ok(Command::Time(TimeCommand::Clients(ClientsOptions {
+    Ok(Command::Simulator(SimulatorCommand::Clients(ClientsOptions {
         reads: args.flag("--mix", units::mix).unwrap_or(defaults.reads),
         level: args.request().level,
         duration: args.flag("--for", units::duration).unwrap_or(defaults.duration),
@@ -173,12 +173,12 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
     let name = args.optional(|word| SettingName::ALL.into_iter().find(|name| name.name() == word));
     let (Some(name), Some(value)) = (name, args.optional_bytes()) else {
         args.effect = Looks;
-        return Ok(Command::Time(TimeCommand::ShowSettings { name }));
+        return Ok(Command::Simulator(SimulatorCommand::ShowSettings { name }));
     };
     match settings::parse(name, &String::from_utf8_lossy(&value)) {
         // The number of virtual nodes is changed by replaying the session with the new number.
         Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
-        Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
+        Ok(setting) => Ok(Command::Simulator(SimulatorCommand::Configure(setting))),
         Err(expected) => Err(UsageError::BadSetting {
             command: args.spec.name,
             problem: format!(

@@ -23,7 +23,7 @@ pub enum Command {
     Inspect(InspectCommand),
     Operator(OperatorCommand),
     Fault(FaultCommand),
-    Time(TimeCommand),
+    Simulator(SimulatorCommand),
     Session(SessionCommand),
 }
 
@@ -214,9 +214,10 @@ pub enum FaultCommand {
     Disk { name: String, fault: Option<DiskFault> },
 }
 
-/// A command that moves virtual time, or looks at what happens in it.
+/// A command that needs virtual time or the state of the simulator. On a real backend, a few of
+/// them work in real time.
 #[derive(Clone, Debug)]
-pub enum TimeCommand {
+pub enum SimulatorCommand {
     /// `advance D`
     Advance { duration: Duration },
     /// `wait failover`
@@ -296,7 +297,7 @@ impl Command {
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
             Command::Data(command) => command.keys(),
-            Command::Time(TimeCommand::Explain { key, .. })
+            Command::Simulator(SimulatorCommand::Explain { key, .. })
             | Command::Inspect(
                 InspectCommand::Ring { key: Some(key), .. } | InspectCommand::Where { key, .. },
             ) => {
@@ -318,7 +319,7 @@ impl Command {
             Command::Inspect(command) => command.nodes_mut(),
             Command::Operator(command) => command.nodes_mut(),
             Command::Fault(command) => command.nodes_mut(),
-            Command::Time(command) => command.nodes_mut(),
+            Command::Simulator(command) => command.nodes_mut(),
             Command::Session(_) => Vec::new(),
         }
     }
@@ -472,7 +473,7 @@ impl FaultCommand {
     }
 }
 
-impl TimeCommand {
+impl SimulatorCommand {
     fn nodes_mut(&mut self) -> Vec<&mut String> {
         match self {
             Self::Explain { options, .. } => options.via.iter_mut().collect(),

@@ -1,6 +1,6 @@
 //! Builds `keys` and `log` from their arguments.
 
-use super::{Args, BulkCommand, Command, InspectCommand, TimeCommand};
+use super::{Args, BulkCommand, Command, InspectCommand, SimulatorCommand};
 use crate::command::UsageError;
 use crate::command::units::count;
 
@@ -26,5 +26,5 @@ pub(super) fn log(args: &mut Args) -> Result<Command, UsageError> {
     let all = args.has("--all");
     let default_limit = if all { usize::MAX } else { 10 };
     let limit = args.optional(|text| count(text)?.try_into().ok()).unwrap_or(default_limit);
-    Ok(Command::Time(TimeCommand::Log { name, limit, all }))
+    Ok(Command::Simulator(SimulatorCommand::Log { name, limit, all }))
 }

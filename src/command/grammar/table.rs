@@ -25,8 +25,8 @@ use super::flags::{
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
-    InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand,
-    level, listings,
+    InspectCommand, Need, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
+    TransactionCommand, level, listings,
 };
 use crate::command::hints::USE_SIMULATOR;
 use crate::command::units::{self, whole_number};
@@ -355,7 +355,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("fill 2; mget key1 key2 key1; cache node1")
         .build(|args| {
-            Ok(Command::Time(TimeCommand::Cache {
+            Ok(Command::Simulator(SimulatorCommand::Cache {
                 name: args.text()?,
                 limit: args.optional(count).unwrap_or(10),
             }))
@@ -443,7 +443,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let name = args.flag_text("--node");
             let kind = args.flag_text("--kind");
-            Ok(Command::Time(TimeCommand::Events {
+            Ok(Command::Simulator(SimulatorCommand::Events {
                 limit: args.optional(count).unwrap_or(20),
                 name,
                 kind,
@@ -471,7 +471,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let lists_all = args.has("--all");
             if !args.has("--history") {
-                return Ok(Command::Time(TimeCommand::Check { lists_all }));
+                return Ok(Command::Simulator(SimulatorCommand::Check { lists_all }));
             }
             if lists_all {
                 return Err(args.bad_flag("--all", "cannot be used with `--history`"));
@@ -632,7 +632,9 @@ pub static SPECS: &[Spec] = &[
         )
         .example("advance 5s")
         .build(|args| {
-            Ok(Command::Time(TimeCommand::Advance { duration: args.value(units::duration)? }))
+            Ok(Command::Simulator(SimulatorCommand::Advance {
+                duration: args.value(units::duration)?,
+            }))
         }),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
@@ -644,14 +646,16 @@ pub static SPECS: &[Spec] = &[
              or `partition`.",
         )
         .example("kill node1; wait failover")
-        .build(|_| Ok(Command::Time(TimeCommand::WaitFailover))),
+        .build(|_| Ok(Command::Simulator(SimulatorCommand::WaitFailover))),
     command(Time, "step", Need::Time, Waits, &[OPTIONAL_COUNT])
         .brief("advance to the next event")
         .on_engines(REAL_TIME)
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
         .build(|args| {
-            Ok(Command::Time(TimeCommand::Step { count: args.optional(whole_number).unwrap_or(1) }))
+            Ok(Command::Simulator(SimulatorCommand::Step {
+                count: args.optional(whole_number).unwrap_or(1),
+            }))
         }),
     command(Time, "back", Need::Session, Waits, &[OPTIONAL_COUNT])
         .brief("undo the last change")
@@ -687,7 +691,9 @@ pub static SPECS: &[Spec] = &[
              continues when you reopen a data directory.",
         )
         .example("advance 5s; goto 2s")
-        .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
+        .build(|args| {
+            Ok(Command::Simulator(SimulatorCommand::GoTo { time: args.value(units::time)? }))
+        }),
     command(Time, "clients", Need::Time, Writes, &[optional("N|stop", ArgKind::Clients)])
         .brief("start clients that read and write in the background")
         .on_nodes("run `kvsim --engine kvsim`, which starts its own nodes")
@@ -726,7 +732,7 @@ pub static SPECS: &[Spec] = &[
             "Shows the virtual time and a hash of all events. The same commands and seed always \
              give the same hash. In a log, a clock record saves the time for the next session.",
         )
-        .build(|_| Ok(Command::Time(TimeCommand::Clock))),
+        .build(|_| Ok(Command::Simulator(SimulatorCommand::Clock))),
     command(Data, "consistency", Need::Administration, Writes, &[optional("L", ArgKind::Level)])
         .brief("set how many replicas must respond")
         .flags(&[

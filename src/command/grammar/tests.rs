@@ -107,7 +107,7 @@ fn need_column_agrees_with_the_command() {
             Command::Inspect(_) => Need::Inspection,
             Command::Operator(_) => Need::Administration,
             Command::Fault(_) => Need::Faults,
-            Command::Time(_) => Need::Time,
+            Command::Simulator(_) => Need::Time,
             Command::Session(_) => Need::Session,
         })
     };

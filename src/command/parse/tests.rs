@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand,
-    TimeCommand,
+    SimulatorCommand,
 };
 use crate::command::split::statements;
 
@@ -96,7 +96,10 @@ fn mput_and_mget_take_lists() {
 fn optional_arguments() {
     assert!(matches!(parsed("keys"), Ok(Command::Bulk(BulkCommand::Keys))));
     assert!(matches!(parsed("keys n1"), Ok(Command::Inspect(InspectCommand::KeysOn { .. }))));
-    assert!(matches!(parsed("events"), Ok(Command::Time(TimeCommand::Events { limit: 20, .. }))));
+    assert!(matches!(
+        parsed("events"),
+        Ok(Command::Simulator(SimulatorCommand::Events { limit: 20, .. }))
+    ));
 
     assert!(matches!(
         parsed("consistency Three"),

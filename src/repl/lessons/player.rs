@@ -22,7 +22,9 @@ use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use super::chapters::{self, AllowedCommand, Chapter, ChapterStep as Step, Exercise};
 use super::goal::{Baseline, GoalStatus};
 use super::{ExerciseGoal, LESSON_SEED, MAX_WIDTH, checkbox};
-use crate::command::grammar::{self, HelpSubject, SessionCommand, TimeCommand, TransactionCommand};
+use crate::command::grammar::{
+    self, HelpSubject, SessionCommand, SimulatorCommand, TransactionCommand,
+};
 use crate::command::wrap::{flow, fold};
 use crate::command::{
     Command, CommandError, CommandResult, Effect, FileAccess, ParsedCommand, Response, UsageError,
@@ -479,7 +481,7 @@ impl Lesson {
 
         // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
         let name = match command {
-            Command::Time(TimeCommand::Explain { operation, .. }) => operation.name(),
+            Command::Simulator(SimulatorCommand::Explain { operation, .. }) => operation.name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             _ => spec.name,
         };
