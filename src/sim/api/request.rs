@@ -6,7 +6,10 @@ use super::Error;
 use super::report::{RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use kvsim_core::node::AdminCommand;
 use kvsim_core::node::ClientOp;
-use kvsim_core::types::{CacheMode, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
+use kvsim_core::types::{
+    CacheMode, Key, KeyChange, Level, LimitError, Time, Transaction, Value, named_enum,
+    serde_by_name,
+};
 
 /// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
@@ -114,6 +117,44 @@ impl KeyAction {
             KeyAction::Delete => ClientOp::Delete,
             KeyAction::Change(change) => ClientOp::Change { change, expires },
             KeyAction::Transaction(transaction) => ClientOp::Transaction(transaction),
+        }
+    }
+}
+
+named_enum! {
+    /// A kind of client operation. It has the name of its command.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum OperationKind {
+        /// A write of a value.
+        Put = "put",
+        /// A read.
+        Get = "get",
+        /// A delete.
+        Delete = "del",
+        /// A transaction.
+        Transaction = "commit",
+        /// An increment.
+        Increment = "incr",
+        /// A read and then a write of the same key, which together are not atomic.
+        GetAndPut = "get+put",
+        /// Any of them.
+        Any = "all",
+    }
+}
+
+serde_by_name!(OperationKind);
+
+impl OperationKind {
+    /// Returns the kind as which a request is counted. An increment counts as a put.
+    #[doc(hidden)]
+    pub fn from_op(op: &ClientOp) -> OperationKind {
+        match op {
+            ClientOp::Put { value: None, .. }
+            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
+            | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
+            ClientOp::Get => OperationKind::Get,
+            ClientOp::Transaction(_) => OperationKind::Transaction,
         }
     }
 }

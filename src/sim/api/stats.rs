@@ -1,11 +1,10 @@
 //! The counts and latencies of client operations.
 
 use hdrhistogram::Histogram;
-use kvsim_core::node::ClientOp;
-use kvsim_core::types::{Duration, KeyChange};
+use kvsim_core::types::Duration;
 
-use super::Error;
-use super::report::{OperationKind, OperationMetrics};
+use super::report::OperationMetrics;
+use super::{Error, OperationKind};
 
 /// The outcome of a client request, shared by counters, reports and histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,21 +34,6 @@ impl OpStatus {
             OpStatus::Ok => "ok",
             OpStatus::Failed => "failed",
             OpStatus::Indeterminate => "indeterminate",
-        }
-    }
-}
-
-impl OperationKind {
-    /// Returns the kind as which a request is counted. An increment counts as a put.
-    #[doc(hidden)]
-    pub fn from_op(op: &ClientOp) -> OperationKind {
-        match op {
-            ClientOp::Put { value: None, .. }
-            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
-            | ClientOp::Delete => OperationKind::Delete,
-            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
-            ClientOp::Get => OperationKind::Get,
-            ClientOp::Transaction(_) => OperationKind::Transaction,
         }
     }
 }

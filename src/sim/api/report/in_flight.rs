@@ -6,8 +6,8 @@
 use kvsim_core::types::{Duration, Key};
 use serde::Serialize;
 
-use super::{OperationKind, fields};
-use crate::api::KeyAction;
+use super::fields;
+use crate::api::{KeyAction, OperationKind};
 
 /// A request whose command no longer waits for it.
 #[derive(Clone, Debug)]

@@ -1,10 +1,11 @@
 //! Metrics of the cluster, and reports of anomalies.
 
 use kvsim_core::protocol::hints::HintCounts;
-use kvsim_core::types::{Duration, Time, Version, named_enum, serde_by_name};
+use kvsim_core::types::{Duration, Time, Version};
 use serde::{Deserialize, Serialize};
 
 use super::{RepairCounts, fields};
+use crate::api::OperationKind;
 
 /// The metrics of a cluster since it was opened.
 #[derive(Clone, Debug, Serialize)]
@@ -162,29 +163,6 @@ pub struct OperationMetrics {
     #[serde(rename = "max_us")]
     pub max: Duration,
 }
-
-named_enum! {
-    /// A kind of client operation. It has the name of its command.
-    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum OperationKind {
-        /// A write of a value.
-        Put = "put",
-        /// A read.
-        Get = "get",
-        /// A delete.
-        Delete = "del",
-        /// A transaction.
-        Transaction = "commit",
-        /// An increment.
-        Increment = "incr",
-        /// A read and then a write of the same key, which together are not atomic.
-        GetAndPut = "get+put",
-        /// Any of them.
-        Any = "all",
-    }
-}
-
-serde_by_name!(OperationKind);
 
 /// Counts of all messages so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
