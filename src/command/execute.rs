@@ -160,8 +160,9 @@ fn record_sender(backend: &mut impl CommandBackend, sender: &RequestSender) {
 pub(crate) fn take_ended(
     cluster: &mut Cluster,
 ) -> Option<(&'static str, Result<Response, CommandError>)> {
-    let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
+    let (StoppedRequest { key, action, ttl, sender }, reply) =
         cluster.session().take_ended_request()?;
+    let operation = action.kind();
 
     // A commit must also update the session's transactions.
     if let KeyAction::Transaction(txn) = &action
@@ -463,7 +464,8 @@ fn simulate(
             Response::Cache(cluster.inspect().cache_report(&name, limit)?)
         }
         SimulatorCommand::Check { lists_all } => check_invariants(cluster, lists_all, progress)?,
-        SimulatorCommand::Explain { operation, key, action, options, verbose } => {
+        SimulatorCommand::Explain { key, action, options, verbose } => {
+            let operation = action.kind();
             let explanation = Box::new(explain(cluster, &key, &action, &options)?);
             let hints = Hints::new(cluster).for_change(action.change());
             let failure = match &explanation.answer {

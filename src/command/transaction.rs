@@ -423,8 +423,9 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
         Command::Simulator(SimulatorCommand::Explain { action, .. }) => match action {
             KeyAction::Get => "explain get",
+            KeyAction::Put(_) | KeyAction::Change(KeyChange::Write { .. }) => "explain put",
             KeyAction::Change(KeyChange::Increment(_)) => "explain incr",
-            _ => "explain put",
+            KeyAction::Delete | KeyAction::Transaction(_) => "explain",
         },
         Command::Data(_) | Command::Transaction(_) => return None,
         // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client

@@ -305,7 +305,7 @@ impl EtcdClient {
                 Some(old) => Number(old.version.time.0.into()),
                 None => Number(0),
             };
-            let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
+            let keeps_lease = old.is_some() && change.keeps_ttl();
             let compare = vec![Compare::Modified { key, mod_revision }];
             let success = vec![Step::write(key, value.as_deref(), lease, keeps_lease)];
             let (reply, answer) =

@@ -3,7 +3,7 @@
 
 use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::balance::BalanceOptions;
-use kvsim_sim::api::{ClientsOptions, KeyAction, Load, OperationKind, Setting, SettingName, Ycsb};
+use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Setting, SettingName, Ycsb};
 
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
@@ -93,21 +93,16 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
             let number = number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?;
             KeyAction::Change(KeyChange::Increment(number))
         }
-        // Only `put` is left.
-        (_, None) => return Err(args.missing("VALUE")),
-        (_, Some(value)) => match args.condition()? {
+        ("put", None) => return Err(args.missing("VALUE")),
+        ("put", Some(value)) => match args.condition()? {
             Some(condition) => {
                 KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })
             }
             None => KeyAction::Put(value.into()),
         },
+        _ => unreachable!("`ArgKind::Operation` accepts no other command"),
     };
-    let operation = match action {
-        KeyAction::Get => OperationKind::Get,
-        KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
-        _ => OperationKind::Put,
-    };
-    Ok(Command::Simulator(SimulatorCommand::Explain { operation, key, action, options, verbose }))
+    Ok(Command::Simulator(SimulatorCommand::Explain { key, action, options, verbose }))
 }
 
 /// `clients N`, `clients --rate R` or `clients stop`

@@ -8,8 +8,8 @@ use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
-    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, OperationKind, RequestOptions,
-    Setting, SettingName,
+    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions, Setting,
+    SettingName,
 };
 
 use super::HelpSubject;
@@ -244,15 +244,8 @@ pub enum SimulatorCommand {
     Cache { name: String, limit: usize },
     /// `check [--all]`. If `lists_all` is set, prints every invariant.
     Check { lists_all: bool },
-    /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the
-    /// second word.
-    Explain {
-        operation: OperationKind,
-        key: Vec<u8>,
-        action: KeyAction,
-        options: RequestOptions,
-        verbose: bool,
-    },
+    /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`.
+    Explain { key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
 }
 
 /// A command that the session handles, because it needs the terminal, the session's records or a

@@ -21,7 +21,7 @@
 use kvsim_core::node::RestoreWait;
 use kvsim_core::types::KeyChange;
 use kvsim_core::types::prose::list;
-use kvsim_sim::api::{Absence, Error, Obstacles};
+use kvsim_sim::api::{Absence, Error, Obstacles, OperationKind};
 
 use super::{Hints, Target, simulated};
 
@@ -53,8 +53,8 @@ impl Hints<'_> {
                 self.bring_back(&missing)
             }
             Error::Contended { may_have_written } => self.contention(*may_have_written),
-            // Without a response, the increment's deadline may still lie ahead.
-            Error::WriteUnanswered { .. } if self.is_increment() => {
+            // Without a response, the update's deadline may still lie ahead.
+            Error::WriteUnanswered { .. } if !self.is_idempotent() => {
                 format!("wait as long as `--timeout`, then {}", self.write_again())
             }
             _ if error.is_indeterminate() => self.indeterminate_write(missing),
@@ -88,7 +88,7 @@ impl Hints<'_> {
             );
         }
         if self.is_update() {
-            return self.write_again().to_owned();
+            return self.write_again();
         }
 
         let clock_remedy = match self.target {
@@ -101,7 +101,7 @@ impl Hints<'_> {
     /// Returns the hint for a write that may have taken effect.
     fn indeterminate_write(&self, missing: &Missing) -> String {
         if missing.is_empty() {
-            return self.write_again().to_owned();
+            return self.write_again();
         }
         format!("{}, then {}", self.bring_back(missing), self.write_again())
     }
@@ -124,23 +124,24 @@ impl Hints<'_> {
         self.change.is_some()
     }
 
-    fn is_increment(&self) -> bool {
-        matches!(self.change, Some(KeyChange::Increment(_)))
+    /// Returns true if the failed request can be repeated even if it has taken effect.
+    fn is_idempotent(&self) -> bool {
+        self.change.is_none_or(KeyChange::is_idempotent)
     }
 
     /// Says how to repeat a write that may have taken effect.
-    fn write_again(&self) -> &'static str {
-        match self.change {
-            None => "write it again",
-            Some(KeyChange::Write { .. }) => {
-                "repeat it with the same condition; if that fails, the first attempt may be the \
-                 cause"
-            }
-            Some(KeyChange::Increment(_)) => {
-                "`get` the key with `--consistency quorum`, and repeat the `incr` only if it was \
-                 not applied; if others write the key too, see `kvsim guide updates`"
-            }
+    fn write_again(&self) -> String {
+        let Some(change) = self.change else { return "write it again".to_owned() };
+        if change.is_idempotent() {
+            return "repeat it with the same condition; if that fails, the first attempt may be the \
+                    cause"
+                .to_owned();
         }
+        format!(
+            "`get` the key with `--consistency quorum`, and repeat the `{}` only if it was not \
+             applied; if others write the key too, see `kvsim guide updates`",
+            OperationKind::from_change(change).name()
+        )
     }
 
     fn raise_timeout(&self) -> String {

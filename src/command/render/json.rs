@@ -447,7 +447,7 @@ fn explained(
         Ok(OpReport::Written(report)) => {
             let WriteReport { acks, needed, version, value, .. } = report;
             let quorum = json!({ "acks": acks, "needed": needed, "version": version.to_string() });
-            let value = put.as_deref().or(value.as_deref()).unwrap_or_default();
+            let value = value.as_deref().or(put.as_deref()).unwrap_or_default();
             merge([bytes("value", value), quorum, skew_retry(report)])
         }
         Ok(OpReport::Read(ReadReport { value, acks, needed, version, repaired, .. })) => {

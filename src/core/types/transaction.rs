@@ -180,7 +180,7 @@ impl TransactionDraft {
     }
 
     /// Returns the write that results from applying `change` to a [known](TransactionDraft::knows)
-    /// key. A new value expires after `ttl`, but an increment keeps the old expiry.
+    /// key. A new value expires after `ttl`, unless the change keeps the old TTL.
     pub fn changed(
         &self,
         key: &Key,
@@ -197,7 +197,7 @@ impl TransactionDraft {
 
         // `entry` never expires, so the time does not matter. The new expiry is chosen below.
         let (value, _) = change.apply(Some(&entry), Time(0), None)?;
-        if matches!(change, KeyChange::Increment(_)) && old.value.is_some() {
+        if change.keeps_ttl() && old.value.is_some() {
             return Ok(KeyWrite { value, expiry: old.expiry });
         }
         match value {

@@ -63,17 +63,46 @@ pub enum Unchanged {
     },
 }
 
+// Other code asks these methods instead of testing for a variant. None of them has a wildcard arm,
+// so that the compiler asks every question about a new variant.
 impl KeyChange {
-    /// Returns `true` for a delete that takes effect only if the key has a value.
-    pub(crate) fn deletes_a_value(&self) -> bool {
-        matches!(
-            self,
-            KeyChange::Write { value: None, condition } if *condition != Condition::Absent
-        )
+    /// Returns `true` if an existing value's TTL survives the change. Otherwise the request's TTL
+    /// replaces it.
+    pub fn keeps_ttl(&self) -> bool {
+        match self {
+            KeyChange::Write { .. } => false,
+            KeyChange::Increment(_) => true,
+        }
     }
 
-    /// Returns the value and expiry time that result from changing `old` at `now`. Only a `Write`
-    /// uses `expires`.
+    /// Returns `true` if a client may repeat the change without knowing whether it took effect.
+    pub fn is_idempotent(&self) -> bool {
+        match self {
+            KeyChange::Write { .. } => true,
+            KeyChange::Increment(_) => false,
+        }
+    }
+
+    /// Returns the bytes that the client sends to be stored. They count towards size limits.
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            KeyChange::Write { value, .. } => value.as_ref(),
+            KeyChange::Increment(_) => None,
+        }
+    }
+
+    /// Returns `true` for a delete that takes effect only if the key has a value.
+    pub(crate) fn deletes_a_value(&self) -> bool {
+        match self {
+            KeyChange::Write { value, condition } => {
+                value.is_none() && *condition != Condition::Absent
+            }
+            KeyChange::Increment(_) => false,
+        }
+    }
+
+    /// Returns the value and expiry time that result from changing `old` at `now`. The new value
+    /// gets `expires`, unless the change [keeps the TTL](KeyChange::keeps_ttl).
     pub fn apply(
         &self,
         old: Option<&Entry>,
@@ -83,15 +112,13 @@ impl KeyChange {
         // A deleted or expired key counts as missing.
         let visible = old.and_then(|old| Some((old.visible(now)?, old)));
 
-        match self {
+        let value = match self {
             KeyChange::Write { value, condition } => {
                 let found = visible.map(|(value, old)| (value.clone(), old.id()));
                 if !condition.holds(found.as_ref()) {
                     return Err(Unchanged::Condition(found));
                 }
-
-                let expires = if value.is_some() { expires } else { None };
-                Ok((value.clone(), expires))
+                value.clone()
             }
             &KeyChange::Increment(by) => {
                 let number = match visible {
@@ -99,12 +126,16 @@ impl KeyChange {
                     None => 0,
                 };
                 let sum = number.checked_add(by).ok_or(Unchanged::Overflow { number, by })?;
-
-                // An increment keeps the key's expiry.
-                let expires = visible.and_then(|(_, old)| old.expires);
-                Ok((Some(sum.to_string().as_bytes().into()), expires))
+                Some(sum.to_string().as_bytes().into())
             }
-        }
+        };
+
+        let expires = match value {
+            None => None,
+            Some(_) if self.keeps_ttl() => visible.and_then(|(_, old)| old.expires),
+            Some(_) => expires,
+        };
+        Ok((value, expires))
     }
 }
 

@@ -464,12 +464,13 @@ fn attempt(
         Reply::Null => request.only_if_absent,
         _ => false,
     };
-    let value = match (request.action, &reply) {
-        (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => {
+    let value = match (request.action.change(), &reply) {
+        (None, _) => bulk(&reply).map(Into::into),
+        (Some(KeyChange::Write { value, .. }), _) => value.clone(),
+        (Some(KeyChange::Increment(_)), Reply::Integer(sum)) => {
             Some(sum.to_string().as_bytes().into())
         }
-        (KeyAction::Change(_), _) => request.action.value().cloned(),
-        _ => bulk(&reply).map(Into::into),
+        (Some(KeyChange::Increment(_)), _) => unreachable!("`is_expected` demands a number"),
     };
     Ok(Attempt::Done(Answer { value, ttl, existed, acks, needed, ..Answer::default() }))
 }
@@ -477,18 +478,19 @@ fn attempt(
 /// Returns true if `reply` has a type that the [`command`] for `request` returns. Any other reply
 /// would pass for a missing key or a successful write.
 fn is_expected(request: &Request, reply: &Reply) -> bool {
-    let is_conditional = matches!(request.action, KeyAction::Change(KeyChange::Write { .. }));
-    match (request.action, reply) {
-        (_, Reply::Array(found)) => {
-            is_conditional && matches!(found[..], [Reply::BulkString(_) | Reply::Null])
-        }
-        (KeyAction::Get, _) => matches!(reply, Reply::BulkString(_) | Reply::Null),
-        (KeyAction::Put(_) | KeyAction::Change(KeyChange::Write { value: Some(_), .. }), _) => {
-            matches!(reply, Reply::SimpleString(_))
-                || (request.only_if_absent && *reply == Reply::Null)
-        }
-        // DEL and INCRBY return a number.
-        _ => matches!(reply, Reply::Integer(_)),
+    let is_value = |reply: &Reply| matches!(reply, Reply::BulkString(_) | Reply::Null);
+    let is_stored = matches!(reply, Reply::SimpleString(_))
+        || (request.only_if_absent && *reply == Reply::Null);
+    let is_number = matches!(reply, Reply::Integer(_));
+    let is_refused =
+        matches!(reply, Reply::Array(found) if found.len() == 1 && is_value(&found[0]));
+    match request.action {
+        KeyAction::Get => is_value(reply),
+        KeyAction::Put(_) => is_stored,
+        KeyAction::Delete | KeyAction::Change(KeyChange::Increment(_)) => is_number,
+        KeyAction::Change(KeyChange::Write { value: Some(_), .. }) => is_stored || is_refused,
+        KeyAction::Change(KeyChange::Write { value: None, .. }) => is_number || is_refused,
+        KeyAction::Transaction(_) => false,
     }
 }
 

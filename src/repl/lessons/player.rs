@@ -481,7 +481,7 @@ impl Lesson {
 
         // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
         let name = match command {
-            Command::Simulator(SimulatorCommand::Explain { operation, .. }) => operation.name(),
+            Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.kind().name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             _ => spec.name,
         };

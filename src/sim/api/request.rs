@@ -70,12 +70,23 @@ pub enum KeyAction {
 }
 
 impl KeyAction {
+    /// Returns its kind, which has the name of its command.
+    pub fn kind(&self) -> OperationKind {
+        match self {
+            KeyAction::Get => OperationKind::Get,
+            KeyAction::Put(_) => OperationKind::Put,
+            KeyAction::Delete => OperationKind::Delete,
+            KeyAction::Change(change) => OperationKind::from_change(change),
+            KeyAction::Transaction(_) => OperationKind::Transaction,
+        }
+    }
+
     /// Returns `true` unless it only reads.
     pub fn is_write(&self) -> bool {
         match self {
             KeyAction::Get => false,
             KeyAction::Transaction(transaction) => !transaction.writes.is_empty(),
-            _ => true,
+            KeyAction::Put(_) | KeyAction::Delete | KeyAction::Change(_) => true,
         }
     }
 
@@ -98,9 +109,9 @@ impl KeyAction {
     /// Returns the value that the client wants stored under the request's key.
     pub fn value(&self) -> Option<&Value> {
         match self {
-            KeyAction::Put(value)
-            | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
-            _ => None,
+            KeyAction::Put(value) => Some(value),
+            KeyAction::Change(change) => change.value(),
+            KeyAction::Get | KeyAction::Delete | KeyAction::Transaction(_) => None,
         }
     }
 
@@ -145,13 +156,23 @@ named_enum! {
 serde_by_name!(OperationKind);
 
 impl OperationKind {
-    /// Returns the kind as which a request is counted. An increment counts as a put.
+    /// Returns the kind of an update. A conditional write has the kind of the plain one.
+    pub fn from_change(change: &KeyChange) -> OperationKind {
+        match change {
+            KeyChange::Write { value: Some(_), .. } => OperationKind::Put,
+            KeyChange::Write { value: None, .. } => OperationKind::Delete,
+            KeyChange::Increment(_) => OperationKind::Increment,
+        }
+    }
+
+    /// Returns the kind as which a request is counted. An update counts as a put unless it deletes.
     #[doc(hidden)]
     pub fn from_op(op: &ClientOp) -> OperationKind {
         match op {
-            ClientOp::Put { value: None, .. }
-            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
-            | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { value: None, .. } | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Change { change, .. } if Self::from_change(change) == Self::Delete => {
+                OperationKind::Delete
+            }
             ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
             ClientOp::Get => OperationKind::Get,
             ClientOp::Transaction(_) => OperationKind::Transaction,

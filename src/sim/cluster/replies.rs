@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, KeyChange, KeyWrite};
+use kvsim_core::types::{Key, KeyWrite};
 
 use super::history::SimHistory;
 use crate::api::{
-    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind,
-    RequestSender, StoppedRequest, StorageError,
+    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, RequestSender,
+    StoppedRequest, StorageError,
 };
 use crate::record::trace::Trace;
 use crate::world::World;
@@ -80,17 +80,8 @@ impl Replies {
             ClientOp::Change { change, .. } => KeyAction::Change(change),
             ClientOp::Transaction(transaction) => KeyAction::Transaction(transaction),
         };
-        let operation = match action {
-            KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
-            _ => OperationKind::from_op(&client.request.op),
-        };
-        let request = StoppedRequest {
-            operation,
-            key: client.request.key.clone(),
-            action,
-            ttl: client.ttl,
-            sender: None,
-        };
+        let key = client.request.key.clone();
+        let request = StoppedRequest { key, action, ttl: client.ttl, sender: None };
         self.in_flight.insert(id, request);
         self.first_stopped.get_or_insert(id);
     }
@@ -157,7 +148,7 @@ fn describe_request(
     let owes_answer =
         world.hosts.process(coordinator).is_some_and(|process| process.node.owes_answer(id));
     Some(InFlightReport {
-        operation: request.operation,
+        operation: request.action.kind(),
         key: request.key.bytes().to_vec(),
         transaction,
         coordinator: world.hosts.name(coordinator),

@@ -12,8 +12,6 @@ use crate::api::{KeyAction, OperationKind};
 /// A request whose command no longer waits for it.
 #[derive(Clone, Debug)]
 pub struct StoppedRequest {
-    /// The kind of request.
-    pub operation: OperationKind,
     /// The key. For a transaction, it only selects the coordinator.
     pub key: Key,
     /// The action.

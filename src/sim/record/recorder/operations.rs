@@ -6,7 +6,7 @@
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, KeyChange, Version, escape};
+use kvsim_core::types::{Key, Version, escape};
 
 use super::tape::{GroupId, Pool};
 use super::{Allowance, Recorder, key_text};
@@ -75,11 +75,9 @@ impl Recorder {
         let token = format!("{:016x}", key.token().0);
         let key = key_text(key);
         let value = match &request.op {
-            ClientOp::Put { value, .. }
-            | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
-                value.as_ref().map(ShortValue::text)
-            }
-            _ => None,
+            ClientOp::Put { value, .. } => value.as_ref().map(ShortValue::text),
+            ClientOp::Change { change, .. } => change.value().map(ShortValue::text),
+            ClientOp::Get | ClientOp::Delete | ClientOp::Transaction(_) => None,
         };
         let start = OperationStart {
             op,
