@@ -14,7 +14,7 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
     KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
-    RingReport, Servers, Setting, SettingName, StoppedRequest,
+    RingReport, Servers, Setting, SettingName, StoppedRequest, WriteReport,
 };
 
 use super::bulk::{get, put};
@@ -135,8 +135,8 @@ fn sender_of(command: &Command) -> Option<RequestSender> {
 /// Returns the conditional write or the increment that the command sends.
 fn key_change_of(command: &Command) -> Option<&KeyChange> {
     match command {
-        Command::Data(DataCommand::Change { change, .. }) => Some(change),
-        Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.change(),
+        Command::Data(DataCommand::Write { action, .. })
+        | Command::Simulator(SimulatorCommand::Explain { action, .. }) => action.change(),
         _ => None,
     }
 }
@@ -188,16 +188,7 @@ pub(crate) fn take_ended(
         OpReport::Read(read) => {
             Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) }
         }
-        written => {
-            let report = written.into_written();
-            // The value of a conditional write or an increment is in the report, and that of a put
-            // is in the request. A delete has none.
-            let value = report.value.as_ref().or(action.value()).cloned();
-            match value {
-                Some(value) => Response::Put(PutResponse { value, report, ttl }),
-                None => Response::Deleted(report),
-            }
-        }
+        written => write_response(&action, written.into_written(), ttl),
     };
     if matches!(sender, Some(RequestSender::ManyKeys)) {
         response = Response::Part { operation, key, response: Box::new(response) };
@@ -211,15 +202,10 @@ fn access_keys(backend: &mut impl CommandBackend, command: DataCommand) -> Resul
             Response::Get { read: get(backend, &key, &options)?, quiet }
         }
         DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
-        DataCommand::Put { key, value, options } => {
-            Response::Put(put_one(backend, &key, value, &options)?)
-        }
-        DataCommand::Delete { key, options } => {
-            let request = KeyRequest::new(&key, KeyAction::Delete, &options)?;
-            Response::Deleted(backend.call(request)?.into_written())
-        }
-        DataCommand::Change { key, change, options } => {
-            change_key(backend, &key, &change, &options)?
+        DataCommand::Write { key, action, options } => {
+            let request = KeyRequest::new(&key, action.clone(), &options)?;
+            let report = backend.call(request)?.into_written();
+            write_response(&action, report, reported_ttl(backend, &options))
         }
         DataCommand::GetMany { keys, options } => get_many(backend, keys, &options)?,
         DataCommand::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
@@ -714,21 +700,14 @@ fn reported_ttl(backend: &mut impl CommandBackend, options: &RequestOptions) -> 
     if backend.simulator().is_some() { options.ttl.map(Into::into) } else { None }
 }
 
-/// Executes a conditional write or an increment.
-fn change_key(
-    backend: &mut impl CommandBackend,
-    key: &[u8],
-    change: &KeyChange,
-    options: &RequestOptions,
-) -> Result<Response, Error> {
-    let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
-    let report = backend.call(request)?.into_written();
-    Ok(match report.value.clone() {
-        Some(value) => {
-            Response::Put(PutResponse { value, report, ttl: reported_ttl(backend, options) })
-        }
+/// Returns the response to a successful write of one key.
+fn write_response(action: &KeyAction, report: WriteReport, ttl: Option<Duration>) -> Response {
+    // The value of an update is in the report, and that of a put is in the request. A delete has
+    // none.
+    match report.value.as_ref().or(action.value()).cloned() {
+        Some(value) => Response::Put(PutResponse { value, report, ttl }),
         None => Response::Deleted(report),
-    })
+    }
 }
 
 /// Reads keys one after the other. An invalid key is refused before any is sent.
@@ -764,9 +743,12 @@ fn put_many(
         }
     }
 
+    let ttl = reported_ttl(backend, options);
     let mut results = Vec::new();
     for (key, value) in pairs {
-        let result = put_one(backend, &key, value.into(), options);
+        let value = Value::from(value);
+        let result = put(backend, &key, value.clone(), options);
+        let result = result.map(|report| PutResponse { value, report, ttl });
         let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
         results.push(KeyResult { key, result });
     }
@@ -842,16 +824,6 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
         }
         error => error.into(),
     }
-}
-
-fn put_one(
-    backend: &mut impl CommandBackend,
-    key: &[u8],
-    value: Value,
-    options: &RequestOptions,
-) -> Result<PutResponse, Error> {
-    let report = put(backend, key, Value::clone(&value), options)?;
-    Ok(PutResponse { value, report, ttl: reported_ttl(backend, options) })
 }
 
 /// Refuses a weight that gives a node no token, or too many.

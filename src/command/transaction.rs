@@ -381,15 +381,13 @@ fn without_flags(command: &DataCommand) -> String {
     match command {
         DataCommand::Get { key, .. } => short_line("get", [&key[..]]),
         DataCommand::Exists { key, .. } => short_line("exists", [&key[..]]),
-        DataCommand::Put { key, value, .. } => short_line("put", [&key[..], &value[..]]),
-        DataCommand::Delete { key, .. } => short_line("del", [&key[..]]),
-        DataCommand::Change { key, change, .. } => match change {
-            KeyChange::Increment(by) => short_line("incr", [&key[..], by.to_string().as_bytes()]),
-            KeyChange::Write { value: Some(value), .. } => {
-                short_line("put", [&key[..], &value[..]])
-            }
-            KeyChange::Write { value: None, .. } => short_line("del", [&key[..]]),
-        },
+        DataCommand::Write { key, action, .. } => {
+            let argument = match action.change() {
+                Some(KeyChange::Increment(by)) => Some(by.to_string().as_bytes().into()),
+                Some(KeyChange::Write { .. }) | None => action.value().cloned(),
+            };
+            short_line(action.kind().name(), [&key[..]].into_iter().chain(argument.as_deref()))
+        }
         DataCommand::GetMany { keys, .. } => short_line("mget", keys.iter().map(Vec::as_slice)),
         DataCommand::PutMany { pairs, .. } => {
             short_line("mput", pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]]))
@@ -495,17 +493,17 @@ impl<B: Backend> InTransaction<'_, B> {
             DataCommand::GetMany { keys, options } => {
                 keys.into_iter().map(|key| self.get(key, &options)).collect::<Result<_, _>>()?
             }
-            DataCommand::Put { key, value, options } => {
-                self.write(vec![(key, Some(value.to_vec()))], &options)?
-            }
+            DataCommand::Write { key, action, options } => match action.change() {
+                Some(change) => vec![self.change(key, change, &options)?],
+                None => {
+                    let value = action.value().map(|value| value.to_vec());
+                    self.write(vec![(key, value)], &options)?
+                }
+            },
             DataCommand::PutMany { pairs, options } => self.write(
                 pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
                 &options,
             )?,
-            DataCommand::Delete { key, options } => self.write(vec![(key, None)], &options)?,
-            DataCommand::Change { key, change, options } => {
-                vec![self.change(key, &change, &options)?]
-            }
         })
     }
 

@@ -249,9 +249,7 @@ impl Session {
     /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the
     /// node.
     fn check_not_ambiguous(&self, command: &Command, text: &str) -> Result<(), UsageError> {
-        let Command::Data(DataCommand::Delete { key, .. } | DataCommand::Change { key, .. }) =
-            command
-        else {
+        let Command::Data(DataCommand::Write { key, .. }) = command else {
             return Ok(());
         };
         let first_word = text.split(' ').next().unwrap_or_default();

@@ -10,7 +10,7 @@ use std::vec::IntoIter;
 
 use kvsim_core::ring::Zone;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
-use kvsim_sim::api::RequestOptions;
+use kvsim_sim::api::{KeyAction, RequestOptions};
 
 use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Spec, level};
 use crate::command::split::Word;
@@ -268,16 +268,13 @@ impl Args {
         key: Vec<u8>,
         value: Option<Vec<u8>>,
     ) -> Result<Command, UsageError> {
-        let options = self.request();
         let value = value.map(Into::into);
-        let command = if let Some(condition) = self.condition()? {
-            DataCommand::Change { key, change: KeyChange::Write { value, condition }, options }
-        } else if let Some(value) = value {
-            DataCommand::Put { key, value, options }
-        } else {
-            DataCommand::Delete { key, options }
+        let action = match (self.condition()?, value) {
+            (Some(condition), value) => KeyAction::Change(KeyChange::Write { value, condition }),
+            (None, Some(value)) => KeyAction::Put(value),
+            (None, None) => KeyAction::Delete,
         };
-        Ok(Command::Data(command))
+        Ok(Command::Data(DataCommand::Write { key, action, options: self.request() }))
     }
 
     /// Returns the error for a missing argument.

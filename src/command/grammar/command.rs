@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use kvsim_core::ring::Zone;
-use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
+use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{
     ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions, Setting,
@@ -30,14 +30,11 @@ pub enum Command {
 /// A command on named keys. It runs on every backend, and can be part of a transaction.
 #[derive(Clone, Debug)]
 pub enum DataCommand {
-    /// `put KEY VALUE`
-    Put { key: Vec<u8>, value: Value, options: RequestOptions },
+    /// `put KEY VALUE` and `del KEY`, with or without a condition, and `incr KEY [N]`. The action
+    /// is never a get or a transaction.
+    Write { key: Vec<u8>, action: KeyAction, options: RequestOptions },
     /// `get KEY [-q]`. With `quiet` only the value is printed.
     Get { key: Vec<u8>, quiet: bool, options: RequestOptions },
-    /// `del KEY`
-    Delete { key: Vec<u8>, options: RequestOptions },
-    /// `put` or `del` with `--if OLD`, `--if-absent` or `--if-version V`; and `incr KEY [N]`
-    Change { key: Vec<u8>, change: KeyChange, options: RequestOptions },
     /// `exists KEY`
     Exists { key: Vec<u8>, options: RequestOptions },
     /// `mput KEY VALUE ..`
@@ -369,11 +366,7 @@ impl Command {
 impl DataCommand {
     fn keys(&self) -> Vec<&[u8]> {
         match self {
-            Self::Put { key, .. }
-            | Self::Get { key, .. }
-            | Self::Delete { key, .. }
-            | Self::Change { key, .. }
-            | Self::Exists { key, .. } => vec![key],
+            Self::Write { key, .. } | Self::Get { key, .. } | Self::Exists { key, .. } => vec![key],
             Self::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
             Self::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
         }
@@ -381,10 +374,8 @@ impl DataCommand {
 
     fn options_mut(&mut self) -> &mut RequestOptions {
         match self {
-            Self::Put { options, .. }
+            Self::Write { options, .. }
             | Self::Get { options, .. }
-            | Self::Delete { options, .. }
-            | Self::Change { options, .. }
             | Self::Exists { options, .. }
             | Self::PutMany { options, .. }
             | Self::GetMany { options, .. } => options,

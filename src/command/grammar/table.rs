@@ -10,7 +10,7 @@
 //! real engine such as etcd. `repeats(n)` lets the last n arguments be repeated.
 
 use kvsim_core::types::KeyChange;
-use kvsim_sim::api::{DiskFault, HealScope, KillStage};
+use kvsim_sim::api::{DiskFault, HealScope, KeyAction, KillStage};
 
 use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Data, Learn, Look, Ring, Session, Time};
@@ -88,8 +88,9 @@ pub static SPECS: &[Spec] = &[
         .example("incr visits")
         .build(|args| {
             let key = args.bytes()?;
-            let change = KeyChange::Increment(args.optional(|text| text.parse().ok()).unwrap_or(1));
-            Ok(Command::Data(DataCommand::Change { key, change, options: args.request() }))
+            let by = args.optional(|text| text.parse().ok()).unwrap_or(1);
+            let action = KeyAction::Change(KeyChange::Increment(by));
+            Ok(Command::Data(DataCommand::Write { key, action, options: args.request() }))
         }),
     command(Data, "begin", Need::Transactions, Writes, &[TRANSACTION])
         .brief("begin a transaction over several keys")

@@ -1,4 +1,5 @@
 use kvsim_core::types::Level;
+use kvsim_sim::api::KeyAction;
 use proptest::prelude::*;
 
 use super::*;
@@ -40,7 +41,8 @@ fn flag_like_words_can_be_values() {
         assert!(
             matches!(
                 parsed(line),
-                Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--ttl"
+                Ok(Command::Data(DataCommand::Write { action: KeyAction::Put(value), .. }))
+                    if *value == *b"--ttl"
             ),
             "{line}"
         );
@@ -48,11 +50,13 @@ fn flag_like_words_can_be_values() {
 
     assert!(matches!(
         parsed("put a -5"),
-        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-5"
+        Ok(Command::Data(DataCommand::Write { action: KeyAction::Put(value), .. }))
+            if *value == *b"-5"
     ));
     assert!(matches!(
         parsed("put a -q"),
-        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-q"
+        Ok(Command::Data(DataCommand::Write { action: KeyAction::Put(value), .. }))
+            if *value == *b"-q"
     ));
     assert!(matches!(
         parsed("get -- -q"),
@@ -64,7 +68,8 @@ fn flag_like_words_can_be_values() {
     ));
     assert!(matches!(
         parsed("put a '--' --ttl=1s"),
-        Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--"
+        Ok(Command::Data(DataCommand::Write { action: KeyAction::Put(value), .. }))
+            if *value == *b"--"
     ));
 }
 
