@@ -137,7 +137,7 @@ impl Client for LiveClient {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             role: Some(if is_leader { Role::Leader } else { Role::Follower }),
             keys: Some(status.keys),
-            bytes: Some(status.log_bytes),
+            bytes: Some(status.store.log_bytes),
             is_ready: status.state == NodeState::Up && leader.is_some() && ring.change.is_none(),
             outage: if status.state.is_outage() { Some(status.state) } else { None },
             groups: one_group(leader.as_ref(), &members),

@@ -16,6 +16,7 @@ mod storage;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::{Duration, Level, Levels, Time, Version};
 use kvsim_sim::api::fields::{Hex, NamedBytes};
 use kvsim_sim::api::summary::saturating_sum;
@@ -587,7 +588,7 @@ fn cluster_stats(stats: &StatsReport) -> Value {
         if node.state != NodeState::Down {
             continue;
         }
-        for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
+        for unknown in ["keys"].into_iter().chain(StoreCounters::NAMES) {
             object["nodes"][index][unknown] = Value::Null;
         }
     }

@@ -20,11 +20,11 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
             grouped(node.operations.failed),
             grouped(node.operations.indeterminate),
             grouped(node.operations.in_flight),
-            grouped(node.cache_hits),
-            grouped(node.cache_misses),
+            grouped(node.store.cache_hits),
+            grouped(node.store.cache_misses),
             grouped(node.hints),
-            grouped(node.tombstones),
-            bytes(node.log_bytes),
+            grouped(node.store.tombstones),
+            bytes(node.store.log_bytes),
         ]
     });
     let header = [

@@ -59,9 +59,9 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
             node.id.clone(),
             state(node),
             if_up(grouped(node.keys)),
-            if_up(bytes(node.log_bytes)),
-            if_up(grouped(node.cache_hits)),
-            if_up(grouped(node.cache_misses)),
+            if_up(bytes(node.store.log_bytes)),
+            if_up(grouped(node.store.cache_hits)),
+            if_up(grouped(node.store.cache_misses)),
         ]
     });
     out.table(["node", "state", "copies", "log size", "cache hits", "misses"], 2, rows);
@@ -75,8 +75,8 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     }
     out.line(&totals);
 
-    let hits = saturating_sum(stats.nodes.iter().map(|node| node.cache_hits));
-    let misses = saturating_sum(stats.nodes.iter().map(|node| node.cache_misses));
+    let hits = saturating_sum(stats.nodes.iter().map(|node| node.store.cache_hits));
+    let misses = saturating_sum(stats.nodes.iter().map(|node| node.store.cache_misses));
     let reads = hits.saturating_add(misses);
     if reads > 0 {
         out.line(&format!(

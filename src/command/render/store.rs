@@ -4,6 +4,7 @@
 //! The JSON has all the fields of a simulated cluster's response. The fields that a real store does
 //! not report are called `unknown` here, and are null.
 
+use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::{
     FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport,
@@ -65,7 +66,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
             Figure::new("keys", "copies", node.keys, node.keys.map_or("?".to_owned(), grouped)),
             Figure::new("bytes", size_name, node.bytes, node.bytes.map_or("?".to_owned(), bytes)),
         ];
-        let unknown = ["primaries", "share", "cache_hits", "cache_misses", "log_bytes"];
+        let unknown = [&["primaries", "share"][..], &StoreCounters::NAMES].concat();
         rows.push(row(node, known, &unknown));
     }
 

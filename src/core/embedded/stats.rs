@@ -102,9 +102,9 @@ impl KeyValueStore {
                 keys: values,
                 primaries,
                 share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
-                cache_hits: stats.hits,
-                cache_misses: stats.misses,
-                log_bytes: stats.log_bytes,
+                cache_hits: stats.counters.cache_hits,
+                cache_misses: stats.counters.cache_misses,
+                log_bytes: stats.counters.log_bytes,
             });
         }
         servers.sort_unstable_by(|a, b| a.label.cmp(&b.label));

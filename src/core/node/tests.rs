@@ -374,7 +374,11 @@ fn merging_keeps_up_with_writers() {
         net.advance(Duration::from_millis(3));
     }
     let bytes = |net: &Net| {
-        net.nodes.values().map(|node| node.replica().store().stats().log_bytes).max().unwrap()
+        net.nodes
+            .values()
+            .map(|node| node.replica().store().stats().counters.log_bytes)
+            .max()
+            .unwrap()
     };
     assert!(bytes(&net) > 6 * u64::from(SEGMENT), "{}", bytes(&net));
     net.advance(Duration::from_millis(500));

@@ -35,6 +35,8 @@
 //! a restart. Corruption found by a read or by compaction also stops the WAL. Intact records remain
 //! readable.
 
+use serde::{Deserialize, Serialize};
+
 use super::cache::{Cache, CacheLimit};
 use super::disk::Disk;
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
@@ -398,24 +400,23 @@ impl Store {
         // held, the sums agree.
         let shards: Vec<_> = self.table.lock_each().collect();
         let cache = self.cache().stats();
-        let log_bytes = self.wal.bytes();
 
-        let mut stats = StoreStats {
-            hits: cache.hits,
-            misses: cache.misses,
-            log_bytes,
-            ..StoreStats::default()
+        let counters = StoreCounters {
+            cache_hits: cache.hits,
+            cache_misses: cache.misses,
+            log_bytes: self.wal.bytes(),
+            tombstones: shards.iter().map(|shard| shard.tombstones).sum(),
         };
+        let mut stats = StoreStats { counters, ..StoreStats::default() };
         for shard in &shards {
             stats.reads += shard.reads;
             stats.keys += shard.keys();
-            stats.tombstones += shard.tombstones;
             stats.expiring += shard.expiring;
         }
         stats
     }
 
-    /// Returns [`StoreStats::log_bytes`], without locking the table.
+    /// Returns [`StoreCounters::log_bytes`], without locking the table.
     pub fn log_bytes(&self) -> u64 {
         self.wal.bytes()
     }
@@ -623,22 +624,38 @@ pub enum PutResult {
 /// A store's current sizes, and its counters since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
-    /// Client reads of values: `hits + misses`.
+    /// Client reads of values: the cache's hits and misses.
     pub reads: u64,
-    /// The reads served from the cache.
-    pub hits: u64,
-    /// The reads that went to the WAL or found no value.
-    pub misses: u64,
     /// The keys with a value. An expired value counts until it is droppable or replaced by a
     /// tombstone.
     pub keys: u64,
     /// The subset of `keys` that has a TTL.
     pub expiring: u64,
+    /// The numbers that reports pass on unchanged.
+    pub counters: StoreCounters,
+}
+
+/// The numbers that every report on a node takes from its store. Each field appears under its own
+/// name in `GET /status`, and in the JSON of `stats` and of live nodes' `metrics`.
+///
+/// The number of keys is not among them, because the reports count keys in different ways.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StoreCounters {
+    /// The reads served from the cache.
+    pub cache_hits: u64,
+    /// The reads that went to the WAL or found no value.
+    pub cache_misses: u64,
+    /// The size of the WAL, in bytes.
+    pub log_bytes: u64,
     /// The keys with a tombstone, including the Paxos ballots of updates, which are stored as
     /// tombstones.
     pub tombstones: u64,
-    /// The size of the WAL, in bytes.
-    pub log_bytes: u64,
+}
+
+impl StoreCounters {
+    /// The names of the fields. The length makes the compiler ask for the name of a new one.
+    pub const NAMES: [&str; size_of::<StoreCounters>() / size_of::<u64>()] =
+        ["cache_hits", "cache_misses", "log_bytes", "tombstones"];
 }
 
 /// The counts that decide when to collect garbage.

@@ -74,12 +74,8 @@ impl Inspection for LiveClient {
         }
 
         let mut reports = Vec::new();
-        for mut report in nodes {
+        for report in nodes {
             let Some(member) = self.routing.member(&report.id) else { continue };
-            if let Some(counts) = counters.iter().find(|counts| counts.id == report.id) {
-                report.cache_hits = counts.cache_hits;
-                report.cache_misses = counts.cache_misses;
-            }
             reports.push((member.id, report));
         }
 
@@ -227,7 +223,7 @@ impl LiveClient {
             return NodeReport::new(node.name.clone(), NodeState::Down, vnodes, None);
         };
         let report = NodeReport::new(node.name.clone(), status.state, vnodes, None);
-        NodeReport { log_bytes: status.log_bytes, tombstones: status.tombstones, ..report }
+        NodeReport { store: status.store, ..report }
     }
 
     /// Returns the counters of each node that answers.
@@ -249,11 +245,8 @@ impl LiveClient {
                 id: node.name,
                 operations: status.operation_counts(),
                 latencies: status.latencies,
-                cache_hits: status.cache_hits,
-                cache_misses: status.cache_misses,
+                store: status.store,
                 hints: status.hints,
-                tombstones: status.tombstones,
-                log_bytes: status.log_bytes,
             });
         }
         Ok(counters)

@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::storage::store::KeyListing;
+use kvsim_core::storage::store::{KeyListing, StoreCounters};
 use kvsim_core::types::{Epoch, Key, NodeId, Value};
 use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
@@ -51,11 +51,8 @@ pub(crate) struct StatusPage {
     pub leader: Option<String>,
     pub term: u64,
     pub keys: u64,
-    pub tombstones: u64,
-    pub log_bytes: u64,
-    /// The number of values that the replica read from the cache, and from the WAL.
-    pub cache_hits: u64,
-    pub cache_misses: u64,
+    #[serde(flatten, deserialize_with = "store_counters")]
+    pub store: StoreCounters,
     pub in_flight: u64,
     /// The hints that wait for unreachable replicas.
     pub hints: u64,
@@ -479,6 +476,18 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<S
     Option::deserialize(deserializer).map(Some)
 }
 
+/// Reads flattened counters, and names an invalid one. serde reads them only after all other
+/// fields, so the position in its own error would point to the wrong field.
+fn store_counters<'de, D: Deserializer<'de>>(deserializer: D) -> Result<StoreCounters, D::Error> {
+    let fields = serde_json::Value::deserialize(deserializer)?;
+    for name in StoreCounters::NAMES {
+        if fields.get(name).is_some_and(|value| !value.is_u64()) {
+            return Err(D::Error::custom(BadField::invalid(name)));
+        }
+    }
+    StoreCounters::deserialize(fields).map_err(D::Error::custom)
+}
+
 /// A decoding error that names the offending field.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -495,7 +504,9 @@ impl BadField {
 
     fn in_json(body: &[u8], error: &serde_json::Error) -> BadField {
         let problem: String = error.to_string().chars().take(MAX_PROBLEM_CHARS).collect();
-        if error.is_eof() || problem.starts_with("missing field") {
+        let names_field =
+            problem.starts_with("missing field") || problem.starts_with("invalid field");
+        if error.is_eof() || names_field {
             return BadField(problem);
         }
 

@@ -91,7 +91,7 @@ const COUNTERS: [NamedCounter; 12] = [
     }),
     ("read_repairs", "read repairs", |cluster| cluster.inspect().metrics().read_repairs),
     ("cache_misses", "cache misses", |cluster| {
-        cluster.inspect().nodes().iter().map(|node| node.cache_misses).sum()
+        cluster.inspect().nodes().iter().map(|node| node.store.cache_misses).sum()
     }),
     ("terms", "new election terms", |cluster| cluster.inspect().leader().term),
 ];

@@ -3,6 +3,7 @@
 
 use kvsim_core::node::NodeOutage;
 use kvsim_core::ring::topology::Topology;
+use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::{Epoch, Unchanged};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::api::{
@@ -49,10 +50,7 @@ impl EmptyNode {
             leader: None,
             term: 0,
             keys: 0,
-            tombstones: 0,
-            log_bytes: 0,
-            cache_hits: 0,
-            cache_misses: 0,
+            store: StoreCounters::default(),
             in_flight: 0,
             hints: 0,
             operations: EndedOperations { ok: 0, failed: 0, indeterminate: 0 },

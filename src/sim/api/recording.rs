@@ -572,7 +572,7 @@ pub fn figures_event(node: &Node, name_of: impl Fn(NodeId) -> NodeName) -> Recor
         node: name_of(node.id()),
         keys: stats.keys,
         expiring,
-        log_bytes: stats.log_bytes,
+        log_bytes: stats.counters.log_bytes,
         hints,
     }
 }

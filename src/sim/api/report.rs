@@ -37,6 +37,7 @@ use kvsim_core::protocol::ring_change::RepairStats;
 use kvsim_core::protocol::transaction::Phase;
 use kvsim_core::ring::Zone;
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::{
     Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name,
 };
@@ -674,15 +675,9 @@ pub struct NodeReport {
     pub primaries: u64,
     /// Its share of primaries, 0 to 1.
     pub share: f64,
-    /// Cache hits.
-    pub cache_hits: u64,
-    /// Cache misses.
-    pub cache_misses: u64,
-    /// The WAL size, in bytes.
-    pub log_bytes: u64,
-    /// The number of its tombstones.
-    #[serde(skip)]
-    pub tombstones: u64,
+    /// The counters of its store.
+    #[serde(flatten)]
+    pub store: StoreCounters,
 }
 
 /// The size and balance of a cluster.
@@ -774,15 +769,10 @@ pub struct NodeCounters {
     pub operations: OperationCounts,
     /// The same operations by kind, with the wall-clock latencies of the successful ones.
     pub latencies: Vec<OperationMetrics>,
-    /// Values read from this replica's cache.
-    pub cache_hits: u64,
-    /// Values read from the WAL, or not found.
-    pub cache_misses: u64,
+    /// The counters of its store.
+    #[serde(flatten)]
+    pub store: StoreCounters,
     /// Hints that wait for unreachable replicas.
     #[serde(rename = "hints_pending")]
     pub hints: u64,
-    /// The number of its tombstones.
-    pub tombstones: u64,
-    /// The WAL size, in bytes.
-    pub log_bytes: u64,
 }

@@ -96,7 +96,7 @@ fn stats_notes(nodes: &[NodeReport], is_partial: bool) -> Vec<String> {
     };
     let mut notes = down_note(&down_names, &format!("its {effect}"), &format!("their {effect}"));
 
-    if !down_names.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
+    if !down_names.is_empty() && nodes.iter().any(|node| node.store.tombstones > 0) {
         let reason = "none is purged until every node is up or removed";
         notes.push(format!("tombstones are waiting for {}, because {reason}", list(&down_names)));
     }
@@ -113,16 +113,7 @@ impl NodeReport {
         replica: Option<&Replica>,
     ) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
-        NodeReport {
-            id: name,
-            state,
-            tokens,
-            cache_hits: stats.hits,
-            cache_misses: stats.misses,
-            log_bytes: stats.log_bytes,
-            tombstones: stats.tombstones,
-            ..NodeReport::default()
-        }
+        NodeReport { id: name, state, tokens, store: stats.counters, ..NodeReport::default() }
     }
 }
 

@@ -256,7 +256,7 @@ impl StateCheck<'_> {
             equations.push(Equation {
                 counter: format!("{name}: reads"),
                 found: stats.reads,
-                expected: stats.hits + stats.misses,
+                expected: stats.counters.cache_hits + stats.counters.cache_misses,
                 source: "hits + misses",
             });
 

@@ -149,8 +149,8 @@ impl Metrics {
             anomalies: acks.anomalies.counts(),
             skewed: loss_reports(world, acks.anomalies.lost_to_skew.recent.iter()),
             conflicts: loss_reports(world, acks.anomalies.conflicts.recent.iter()),
-            cache_hits: stores.iter().map(|store| store.hits).sum(),
-            cache_misses: stores.iter().map(|store| store.misses).sum(),
+            cache_hits: stores.iter().map(|store| store.counters.cache_hits).sum(),
+            cache_misses: stores.iter().map(|store| store.counters.cache_misses).sum(),
         }
     }
 

@@ -236,7 +236,7 @@ impl SeedRun<'_> {
             log_bytes: world
                 .hosts
                 .processes()
-                .map(|(_, process)| process.replica().store().stats().log_bytes)
+                .map(|(_, process)| process.replica().store().stats().counters.log_bytes)
                 .sum(),
         }
     }

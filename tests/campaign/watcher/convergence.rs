@@ -176,7 +176,7 @@ fn work_of(
 
 /// Returns true if more than half of a log is garbage, apart from its youngest segments.
 fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
-    let bytes = store.stats().log_bytes;
+    let bytes = store.stats().counters.log_bytes;
     let young = YOUNG_SEGMENTS * u64::from(world.test_options.segment_bytes);
     // The rest reads the whole store, which a short log does not need.
     if bytes <= young {

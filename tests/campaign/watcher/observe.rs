@@ -345,7 +345,7 @@ fn involves_agent(world: &WorldView, event: &SimEvent) -> bool {
 }
 
 fn tombstones(world: &WorldView, node: NodeId) -> u64 {
-    world.hosts.store(node).map_or(0, |store| store.stats().tombstones)
+    world.hosts.store(node).map_or(0, |store| store.stats().counters.tombstones)
 }
 
 fn hints_delivered(process: &HostProcess) -> u64 {

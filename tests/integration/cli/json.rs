@@ -141,7 +141,10 @@ fn stats_fields() {
     assert_eq!((&object["keys"], &object["copies"]), (&value!(3), &value!(9)));
     let nodes = object["nodes"].as_array().unwrap();
     for node in nodes {
-        assert_fields(node, "id state keys primaries share cache_hits cache_misses log_bytes");
+        assert_fields(
+            node,
+            "id state keys primaries share cache_hits cache_misses log_bytes tombstones",
+        );
         assert_eq!(node["keys"], 3);
     }
     let sum: f64 = nodes.iter().map(|node| node["share"].as_f64().unwrap()).sum();

@@ -14,6 +14,7 @@ use kvsim::simulator::{
 use kvsim::{Level, Time};
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::escape::is_unsafe;
 use kvsim_core::types::{Duration, Epoch, Levels, NodeId, Version};
 use kvsim_sim::api::latency::Latency;
@@ -88,7 +89,6 @@ fn written(key: &[u8], value: &[u8]) -> PutResponse {
 
 fn node(id: &str, state: NodeState, keys: u64, primaries: u64, share: f64) -> NodeReport {
     NodeReport {
-        tombstones: 0,
         id: id.to_owned(),
         zone: None,
         state,
@@ -96,9 +96,12 @@ fn node(id: &str, state: NodeState, keys: u64, primaries: u64, share: f64) -> No
         keys,
         primaries,
         share,
-        cache_hits: 12,
-        cache_misses: 4,
-        log_bytes: 1_234_567,
+        store: StoreCounters {
+            cache_hits: 12,
+            cache_misses: 4,
+            log_bytes: 1_234_567,
+            ..StoreCounters::default()
+        },
         faults: Vec::new(),
     }
 }
@@ -673,8 +676,8 @@ fn json_lines_start_with_command_and_ok() {
 fn totals_of_huge_counts_saturate() {
     let mut stats = stats();
     for node in &mut stats.nodes {
-        node.cache_hits = u64::MAX;
-        node.cache_misses = u64::MAX;
+        node.store.cache_hits = u64::MAX;
+        node.store.cache_misses = u64::MAX;
     }
 
     let pair = PairReport { keys: u64::MAX, bytes: u64::MAX, ..ring_change().pairs[0].clone() };

@@ -251,7 +251,7 @@ fn merging_keeps_up_with_overwrites() {
         cluster.advance(Duration::from_millis(1));
     }
     // A megabyte was written, of which ten kilobytes are live.
-    let bytes = cluster.inspect().stats().nodes[0].log_bytes;
+    let bytes = cluster.inspect().stats().nodes[0].store.log_bytes;
     assert!(bytes < 300_000, "{bytes}");
 }
 
@@ -265,10 +265,9 @@ fn stats_add_up() {
     assert_eq!(stats.nodes.iter().map(|node| node.primaries).sum::<u64>(), 200);
     assert!((stats.nodes.iter().map(|node| node.share).sum::<f64>() - 1.0).abs() < 1e-9);
     assert!(
-        stats
-            .nodes
-            .iter()
-            .all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == NodeState::Up)
+        stats.nodes.iter().all(|node| node.tokens == 128
+            && node.store.log_bytes > 0
+            && node.state == NodeState::Up)
     );
     assert!(stats.cv < 0.5);
     assert!(stats.max_over_mean < 2.0);

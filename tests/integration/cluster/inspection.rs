@@ -163,7 +163,9 @@ fn ownership_sums_to_replica_count() {
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
     assert!(
-        status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0)
+        status
+            .iter()
+            .all(|status| status.node.state == NodeState::Up && status.node.store.log_bytes > 0)
     );
 
     let ring = cluster.ring_report();

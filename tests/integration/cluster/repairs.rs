@@ -332,7 +332,7 @@ fn expired_values_free_their_bytes_during_outage() {
     let mut cluster = expiring_while_one_is_down();
     cluster.advance(Duration::from_secs(700));
     let stats = cluster.inspect().stats();
-    assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
+    assert!(stats.nodes.iter().all(|node| node.store.log_bytes < 40_000), "{stats:?}");
     let note = "tombstones are waiting for node3, because none is purged until every node is up \
                 or removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");

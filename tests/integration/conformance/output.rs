@@ -17,7 +17,7 @@ const SCRIPT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/conformance/script.kv");
 
 /// Fields that are not compared, wherever they stand.
-const APART: [&str; 19] = [
+const APART: [&str; 20] = [
     "acks",
     "version",
     "virtual_us",
@@ -25,6 +25,7 @@ const APART: [&str; 19] = [
     "node",
     "existed",
     "log_bytes",
+    "tombstones",
     "cache_hits",
     "cache_misses",
     "source",

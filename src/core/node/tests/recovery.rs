@@ -357,7 +357,7 @@ fn idle_node_retries_a_failed_merge() {
         assert!(net.put(1, "apple", &".".repeat(SEGMENT as usize / 4), Level::One));
     }
     net.advance(Duration::SECOND);
-    let log_bytes = |net: &mut Net| net.node(1).replica().store().stats().log_bytes;
+    let log_bytes = |net: &mut Net| net.node(1).replica().store().stats().counters.log_bytes;
     let before = log_bytes(&mut net);
 
     net.process_disks[&NodeId(1)].fail_reads(ReadFault::None);

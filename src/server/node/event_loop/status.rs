@@ -36,10 +36,7 @@ impl NodeLoop {
             leader: agent.leader().map(|leader| self.name(leader)),
             term: agent.election().term(),
             keys: stats.keys,
-            tombstones: stats.tombstones,
-            log_bytes: stats.log_bytes,
-            cache_hits: stats.hits,
-            cache_misses: stats.misses,
+            store: stats.counters,
             in_flight: self.node.tasks().count() as u64,
             hints: self.node.hints().counts().pending,
             operations: totals(&operations),
@@ -152,6 +149,7 @@ impl NodeLoop {
         let agent = self.node.agent();
         let operations = self.operations.metrics();
         let stats = self.node.replica().store().stats();
+        let store = stats.counters;
         let hints = self.node.hints().counts();
 
         let counts = totals(&operations);
@@ -160,7 +158,8 @@ impl NodeLoop {
             (r#"{ending="failed"}"#, counts.failed),
             (r#"{ending="indeterminate"}"#, counts.indeterminate),
         ];
-        let reads = [(r#"{from="cache"}"#, stats.hits), (r#"{from="log"}"#, stats.misses)];
+        let reads =
+            [(r#"{from="cache"}"#, store.cache_hits), (r#"{from="log"}"#, store.cache_misses)];
         let in_flight = self.node.tasks().count() as u64;
         let members_up = agent
             .view(self.now().monotonic)
@@ -181,8 +180,8 @@ impl NodeLoop {
             ),
             metric("operations_in_flight", "Operations in flight.", in_flight),
             metric("keys", "Keys with a value in this node's table.", stats.keys),
-            metric("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
-            metric("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
+            metric("tombstones", "Keys with a tombstone in this node's table.", store.tombstones),
+            metric("log_bytes", "Size of this node's log in bytes.", store.log_bytes),
             family("replica_reads_total", "Values read from this replica, by source.", reads),
             metric(
                 "late_answers_total",

@@ -43,13 +43,16 @@ fn compaction_keeps_only_newest_versions() {
         let entry = if time % 7 == 0 { tombstone(time) } else { entry(time) };
         commit(&store, put(&store, time % 9, &entry));
     }
-    let (before, bytes, digest) =
-        (contents(&store), store.stats().log_bytes, store.digests(&[[TokenRange::ALL]], Time(0)));
+    let (before, bytes, digest) = (
+        contents(&store),
+        store.stats().counters.log_bytes,
+        store.digests(&[[TokenRange::ALL]], Time(0)),
+    );
     assert!(compact_all(&store) > 0);
     assert!(
-        store.stats().log_bytes < bytes / 5,
+        store.stats().counters.log_bytes < bytes / 5,
         "{} of {bytes} bytes are left",
-        store.stats().log_bytes
+        store.stats().counters.log_bytes
     );
     assert_eq!(contents(&store), before);
     assert_sound(&store);
@@ -113,11 +116,15 @@ fn partial_compaction_keeps_tombstone() {
     store.sync().unwrap();
     assert!(compact_all(&store) > 0);
     assert_eq!(store.wal.segments()[0].segment, oldest, "the oldest segment was to stay");
-    assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1));
+    assert_eq!((get(&store, 0), store.stats().counters.tombstones), (None, 1));
     assert_sound(&store);
 
     let store = reopened(&disk);
-    assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1), "deleted, and back again");
+    assert_eq!(
+        (get(&store, 0), store.stats().counters.tombstones),
+        (None, 1),
+        "deleted, and back again"
+    );
 }
 
 /// A new version replaces a tombstone that the running compaction is about to drop.
@@ -136,7 +143,7 @@ fn put_over_tombstone_survives_compaction() {
     assert!(compact_all(&store) > 0);
 
     assert_eq!(get(&store, 0), Some(entry(60)));
-    assert_eq!(store.stats().tombstones, 0, "the other tombstone is dropped");
+    assert_eq!(store.stats().counters.tombstones, 0, "the other tombstone is dropped");
     assert_sound(&store);
 }
 
@@ -172,7 +179,7 @@ fn compaction_purges_tombstones_below_floor() {
     }
     waste(&store, 1_000, 1_000);
     compact_all(&store);
-    assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
+    assert_eq!(store.stats().counters.tombstones, 40, "without a floor they stay");
 
     // Only raising the floor turns the compacted records into garbage.
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
@@ -180,7 +187,7 @@ fn compaction_purges_tombstones_below_floor() {
 
     waste(&store, 1_000, 2_000);
     compact_all(&store);
-    assert_eq!(store.stats().tombstones, 20);
+    assert_eq!(store.stats().counters.tombstones, 20);
     assert_sound(&store);
 
     store.sync().unwrap();
@@ -434,7 +441,11 @@ fn compaction_drops_superseded_floors() {
         store.sync().unwrap();
         compact_all(&store);
     }
-    assert!(store.stats().log_bytes < 3 * u64::from(SEGMENT), "{}", store.stats().log_bytes);
+    assert!(
+        store.stats().counters.log_bytes < 3 * u64::from(SEGMENT),
+        "{}",
+        store.stats().counters.log_bytes
+    );
     assert_eq!(reopened(&disk).floors(&[TokenRange::ALL]), store.floors(&[TokenRange::ALL]));
     assert_sound(&store);
 }
@@ -520,7 +531,11 @@ fn clear_frees_space_without_further_writes() {
         .commit(store.raise_epoch(store.epoch().next(), b"ring", &[], version(1)).unwrap())
         .unwrap();
     maintain_once(&store);
-    assert!(store.stats().log_bytes < 1_000, "{} bytes are left", store.stats().log_bytes);
+    assert!(
+        store.stats().counters.log_bytes < 1_000,
+        "{} bytes are left",
+        store.stats().counters.log_bytes
+    );
     assert_eq!(contents(&reopened(&disk)), []);
 }
 
@@ -532,7 +547,11 @@ fn deletes_free_space_without_further_writes() {
     (0..90).for_each(|number| commit(&store, put(&store, number, &tombstone(2))));
     let before = contents(&store);
     maintain_once(&store);
-    assert!(store.stats().log_bytes < 20_000, "{} bytes are left", store.stats().log_bytes);
+    assert!(
+        store.stats().counters.log_bytes < 20_000,
+        "{} bytes are left",
+        store.stats().counters.log_bytes
+    );
     assert_sound(&store);
     assert_eq!(contents(&reopened(&disk)), before);
 }

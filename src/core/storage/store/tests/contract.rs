@@ -242,7 +242,7 @@ fn tombstone_below_floor_is_hidden() {
         store.absorb(Epoch(0), &key(1), &entry(15)),
         Err(StoreRefusal::BelowFloor(_))
     ));
-    assert_eq!(store.stats().tombstones, 2, "it is there until a compaction");
+    assert_eq!(store.stats().counters.tombstones, 2, "it is there until a compaction");
     assert_sound(&store);
 }
 
@@ -411,10 +411,10 @@ fn empty_discard_logs_nothing() {
     put(&store, 1, &entry(10));
     let first = store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
     store.sync().unwrap();
-    let bytes = store.stats().log_bytes;
+    let bytes = store.stats().counters.log_bytes;
     assert_eq!(store.discard(Epoch(0), &[TokenRange::ALL]).unwrap(), first);
     store.sync().unwrap();
-    assert_eq!(store.stats().log_bytes, bytes);
+    assert_eq!(store.stats().counters.log_bytes, bytes);
     assert_eq!(store.stats().keys, 0);
 }
 
@@ -486,7 +486,9 @@ fn cache_counts_reads_and_follows_writes() {
     let before = store.stats();
     store.peek(&key(1)).unwrap();
     contents(&store);
-    let expected = StoreStats { reads: 5, hits: 2, misses: 3, keys: 5, tombstones: 1, ..before };
+    let counters =
+        StoreCounters { cache_hits: 2, cache_misses: 3, tombstones: 1, ..before.counters };
+    let expected = StoreStats { reads: 5, keys: 5, counters, ..before };
     assert_eq!(store.stats(), expected);
     assert_sound(&store);
 }

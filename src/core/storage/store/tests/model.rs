@@ -439,13 +439,13 @@ impl Machine {
         let stats = self.store.stats();
         let tombstones =
             self.state.versions.values().filter(|entry| entry.value.is_none()).count() as u64;
-        assert_eq!(stats.tombstones, tombstones);
+        assert_eq!(stats.counters.tombstones, tombstones);
         let values = || self.state.lasting().into_iter().filter(|(_, entry)| entry.value.is_some());
         assert_eq!(stats.keys, values().count() as u64);
         let expiring = values().filter(|(_, entry)| entry.expires.is_some()).count() as u64;
         assert_eq!(stats.expiring, expiring);
         assert_eq!(
-            (stats.reads, stats.hits, stats.misses),
+            (stats.reads, stats.counters.cache_hits, stats.counters.cache_misses),
             (self.reads, self.hits, self.reads - self.hits)
         );
         for number in 0..KEYS {
