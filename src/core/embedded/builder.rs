@@ -85,13 +85,13 @@ impl Builder {
     /// Sets the size of each server's LRU cache in bytes: by default 32 MiB; 0 disables it. Each
     /// value counts as its length plus 96 bytes. A cache miss costs one read from the WAL.
     pub fn cache_bytes(mut self, bytes: usize) -> Builder {
-        self.settings.cache = CacheLimit::Bytes(bytes);
+        self.settings.store.cache = CacheLimit::Bytes(bytes);
         self
     }
 
     /// Limits each server's cache by number of values, instead of by [`Builder::cache_bytes`].
     pub fn cache_entries(mut self, entries: usize) -> Builder {
-        self.settings.cache = CacheLimit::Entries(entries);
+        self.settings.store.cache = CacheLimit::Entries(entries);
         self
     }
 
@@ -113,7 +113,7 @@ impl Builder {
     /// a write survives if any replica kept it. On Linux a power loss is detected by the boot id;
     /// elsewhere every killed process is treated as one.
     pub fn sync(mut self, policy: SyncPolicy) -> Builder {
-        self.settings.sync = policy;
+        self.settings.store.wal.sync = policy;
         self
     }
 
@@ -164,7 +164,7 @@ impl Builder {
     /// # Ok::<(), kvsim_core::Error>(())
     /// ```
     pub fn recover_prefix(mut self, keep: bool) -> Builder {
-        self.settings.recover_prefix = keep;
+        self.settings.store.wal.recover_prefix = keep;
         self
     }
 

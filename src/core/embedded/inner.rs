@@ -215,8 +215,8 @@ impl Drop for StoreInner {
         }
 
         let now = self.now();
-        let may_sync =
-            self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
+        let may_sync = self.settings.store.wal.sync != SyncPolicy::Never
+            && !self.is_scratch.load(Ordering::Relaxed);
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
             // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync`
             // first.

@@ -46,10 +46,11 @@ use crate::types::{Epoch, NodeId, RunId, Time, Version};
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
 
 /// Returns an empty store whose files are in memory.
-pub fn in_memory(settings: StoreSettings) -> StoreInner {
-    let segment_bytes = settings.segment_bytes.min(MEMORY_SEGMENT_BYTES);
+pub fn in_memory(mut settings: StoreSettings) -> StoreInner {
+    let wal = &mut settings.store.wal;
+    wal.segment_bytes = wal.segment_bytes.min(MEMORY_SEGMENT_BYTES);
     // Syncing memory would only copy it.
-    let settings = StoreSettings { sync: SyncPolicy::Never, segment_bytes, ..settings };
+    wal.sync = SyncPolicy::Never;
     StoreInner::new(settings, Arc::new(MemoryDisk::new()), None)
 }
 
@@ -188,14 +189,14 @@ impl StoreInner {
     fn open_replica(&self, node: NodeId, name: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
         let uid = self.wal_identity(name).uid;
-        Replica::open(disk, node, name, uid, self.settings.store(), self.topology(), cache)
+        Replica::open(disk, node, name, uid, self.settings.store.clone(), self.topology(), cache)
     }
 
     /// Updates the boot id in the replica's WAL, and marks the replica as recovering if the WAL had
     /// another one. Call it before the replica acknowledges a write.
     fn begin_boot(&self, replica: &Replica) -> Result<(), StorageError> {
         let Some(boot) = self.settings.boot else { return Ok(()) };
-        let acknowledges_unsynced = self.settings.sync != SyncPolicy::Always;
+        let acknowledges_unsynced = self.settings.store.wal.sync != SyncPolicy::Always;
         replica.begin_boot(boot, acknowledges_unsynced)
     }
 
@@ -406,7 +407,7 @@ impl StoreRecovery {
         let wal = WalSummary::read(
             Arc::clone(&inner.disk),
             inner.wal_identity(name),
-            inner.settings.store().wal,
+            inner.settings.store.wal.clone(),
         )?;
         inner.notes.extend(wal.recovery.note(name));
 
@@ -490,7 +491,7 @@ impl StoreRecovery {
             {
                 continue;
             }
-            if !inner.settings.recover_prefix {
+            if !inner.settings.store.wal.recover_prefix {
                 return Err(StorageError::missing_wal(name));
             }
 

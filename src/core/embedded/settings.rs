@@ -2,7 +2,7 @@
 
 use crate::storage::cache::CacheLimit;
 use crate::storage::store::StoreOptions;
-use crate::storage::wal::{SyncPolicy, WalOptions};
+use crate::storage::wal::WalOptions;
 use crate::types::{DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, Level};
 
 /// The settings in force.
@@ -10,14 +10,11 @@ use crate::types::{DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, Level};
 pub struct StoreSettings {
     pub vnodes: u16,
     pub replicas: u8,
-    pub cache: CacheLimit,
-    pub sync: SyncPolicy,
     pub read_level: Level,
     pub write_level: Level,
     pub max_value: usize,
-    pub recover_prefix: bool,
-    /// The size of a full segment, in bytes.
-    pub segment_bytes: u32,
+    /// The options of each server's storage.
+    pub store: StoreOptions,
     /// The id of this boot of the machine; `None` for files in memory, which do not outlive it.
     pub boot: Option<u128>,
 }
@@ -27,30 +24,15 @@ impl Default for StoreSettings {
         StoreSettings {
             vnodes: 150,
             replicas: DEFAULT_REPLICAS,
-            cache: CacheLimit::Bytes(32 << 20),
-            sync: SyncPolicy::default(),
             read_level: Level::default(),
             write_level: Level::default(),
             max_value: DEFAULT_MAX_VALUE,
-            recover_prefix: false,
-            segment_bytes: SEGMENT_BYTES,
-            boot: None,
-        }
-    }
-}
-
-impl StoreSettings {
-    /// Returns the options of each server's storage.
-    pub fn store(&self) -> StoreOptions {
-        StoreOptions {
-            wal: WalOptions {
-                sync: self.sync,
-                segment_bytes: self.segment_bytes,
-                recover_prefix: self.recover_prefix,
-                ..WalOptions::default()
+            store: StoreOptions {
+                wal: WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::default() },
+                cache: CacheLimit::Bytes(32 << 20),
+                shards: SHARDS,
             },
-            cache: self.cache,
-            shards: SHARDS,
+            boot: None,
         }
     }
 }

@@ -76,7 +76,7 @@ fn play(settings: StoreSettings, steps: &[Step]) {
                 }
                 drop(process);
                 let is_synced =
-                    machine.settings.sync != SyncPolicy::Never && !machine.disk.crashed();
+                    machine.settings.store.wal.sync != SyncPolicy::Never && !machine.disk.crashed();
                 if is_synced || !restart.loses_power() {
                     model.sync();
                 }
@@ -166,7 +166,7 @@ impl Machine {
 
     /// Tells the model if the sync policy has made the writes up to `call` durable.
     fn acknowledge(&self, call: &Call, model: &mut Model) {
-        let is_synced = match self.settings.sync {
+        let is_synced = match self.settings.store.wal.sync {
             SyncPolicy::Always => true,
             SyncPolicy::Interval => matches!(call, Call::Maintain { ends_interval: true, .. }),
             SyncPolicy::Never => false,

@@ -168,7 +168,8 @@ impl NodeDir {
     /// Returns the WAL's last topology, and whether the WAL is marked as rolled back.
     fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = self.directory.wal_identity(&self.name);
-        let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.wal_options())?;
+        let options = self.store_options().wal;
+        let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, options)?;
         self.recovery_note = wal.recovery.note(&self.name);
         let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
         Ok((wal.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
@@ -179,12 +180,16 @@ impl NodeDir {
         self.directory.format.cluster_uid
     }
 
-    fn wal_options(&self) -> WalOptions {
+    fn store_options(&self) -> StoreOptions {
         let config = &self.settings.config;
-        WalOptions {
-            sync: config.sync,
-            recover_prefix: config.recover_prefix,
-            ..WalOptions::default()
+        StoreOptions {
+            wal: WalOptions {
+                sync: config.sync,
+                recover_prefix: config.recover_prefix,
+                ..WalOptions::default()
+            },
+            cache: CacheLimit::Entries(config.cache_entries),
+            shards: SHARDS,
         }
     }
 
@@ -211,17 +216,12 @@ impl NodeDir {
         contact: Option<NodeId>,
         now: Now,
     ) -> Result<Node, NodeError> {
-        let cache_entries = self.settings.config.cache_entries;
         let config = NodeConfig {
             disk: Arc::clone(&self.directory.disk),
             id,
             name: Arc::clone(&self.name),
             uid: self.directory.wal_identity(&self.name).uid,
-            store: StoreOptions {
-                wal: self.wal_options(),
-                cache: CacheLimit::Entries(cache_entries),
-                shards: SHARDS,
-            },
+            store: self.store_options(),
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,

@@ -140,12 +140,9 @@ fn spoil(file: &Path) {
 fn disks() -> Vec<Error> {
     let failing = |fail: &dyn Fn(&FaultyDisk), call: &dyn Fn(&KeyValueStore) -> Error| {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let options = StoreSettings {
-            vnodes: 8,
-            cache: CacheLimit::Entries(0),
-            sync: SyncPolicy::Always,
-            ..StoreSettings::default()
-        };
+        let mut options = StoreSettings { vnodes: 8, ..StoreSettings::default() };
+        options.store.cache = CacheLimit::Entries(0);
+        options.store.wal.sync = SyncPolicy::Always;
         let store = KeyValueStore::start(StoreInner::new(
             options,
             Arc::clone(&disk) as Arc<dyn Disk>,

@@ -85,7 +85,15 @@ fn live(store: &KeyValueStore) -> Expected {
 }
 
 fn options(sync: SyncPolicy) -> StoreSettings {
-    StoreSettings { vnodes: 8, sync, boot: Some(1), ..StoreSettings::default() }
+    let mut settings = StoreSettings { vnodes: 8, boot: Some(1), ..StoreSettings::default() };
+    settings.store.wal.sync = sync;
+    settings
+}
+
+fn with_segments(segment_bytes: u32, sync: SyncPolicy) -> StoreSettings {
+    let mut settings = options(sync);
+    settings.store.wal.segment_bytes = segment_bytes;
+    settings
 }
 
 fn store_on(disk: Arc<dyn Disk>, sync: SyncPolicy) -> KeyValueStore {
@@ -173,7 +181,7 @@ fn written_data_survives_reboot() {
 
 #[test]
 fn server_removal_is_crash_atomic() {
-    let small = |sync| StoreSettings { segment_bytes: 400, ..options(sync) };
+    let small = |sync| with_segments(400, sync);
     let set_up = |disk: Arc<dyn Disk>, servers: &[&str]| {
         let store = store_with(disk, small(SyncPolicy::Always));
         servers.iter().for_each(|name| assert!(store.add_server(name).unwrap()));
@@ -321,8 +329,7 @@ fn interrupted_join_opens_in_any_name_order() {
 /// between them.
 #[test]
 fn clear_data_is_crash_atomic() {
-    let settings =
-        || StoreSettings { replicas: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
+    let settings = || StoreSettings { replicas: 1, ..with_segments(100, SyncPolicy::Always) };
     for step in 0.. {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));

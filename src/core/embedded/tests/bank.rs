@@ -64,10 +64,10 @@ fn marked_transaction_is_safe_to_repeat() {
 }
 
 fn open_bank() -> (Machine, KeyValueStore) {
+    let mut settings = StoreSettings { vnodes: VNODES, max_value: 32, ..StoreSettings::default() };
     // Without a cache, every read goes to disk.
-    let (cache, sync) = (CacheLimit::Entries(0), SyncPolicy::Always);
-    let settings =
-        StoreSettings { vnodes: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
+    settings.store.cache = CacheLimit::Entries(0);
+    settings.store.wal.sync = SyncPolicy::Always;
     let machine = Machine::new(settings, MemoryDisk::new());
     let store = machine.open().unwrap().store;
     for name in ["a", "b", "c", "d"] {

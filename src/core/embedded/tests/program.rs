@@ -8,7 +8,8 @@ use proptest::sample::select;
 use crate::embedded::settings::StoreSettings;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::CrashEffect;
-use crate::storage::wal::SyncPolicy;
+use crate::storage::store::StoreOptions;
+use crate::storage::wal::{SyncPolicy, WalOptions};
 use crate::types::Level;
 
 /// One step of a program.
@@ -137,13 +138,14 @@ pub fn settings() -> impl Strategy<Value = StoreSettings> {
         |(sync, (read_level, write_level), replicas, cache, segment_bytes)| StoreSettings {
             vnodes: VNODES,
             replicas,
-            cache,
-            sync,
             read_level,
             write_level,
             max_value: MAX_VALUE,
-            recover_prefix: false,
-            segment_bytes,
+            store: StoreOptions {
+                wal: WalOptions { sync, segment_bytes, ..WalOptions::default() },
+                cache,
+                ..StoreSettings::default().store
+            },
             boot: Some(1),
         },
     )
