@@ -601,6 +601,7 @@ fn dots_follow_the_stored_keys() {
     // `save FILE.svg` lists the keys of the nodes, but the page has only the recorder's sample.
     for commands in [
         "fill 30; del key3; put brief 1 --ttl 1s; put kept 1 --ttl 1s; put kept 2; advance 2s",
+        "fill 30; put brief 1 --ttl 1s; incr brief; advance 2s",
         "fill 30; clear --data --yes; put a 1",
         "fill 2100; put a 1",
         "fill 30; addnode node4; kill node1; removenode node1 --force; ring",

@@ -90,6 +90,11 @@ impl KeySampler {
         let kind = OperationKind::from_op(&client.request.op);
         match &client.request.op {
             _ if kind == OperationKind::Delete && status == OpStatus::Ok => self.remove(key),
+            ClientOp::Change { change, .. } if change.keeps_ttl() && status != OpStatus::Failed => {
+                // A key that has already expired starts again without a TTL.
+                let expiry = self.expiries.get(key).copied();
+                self.insert(key, expiry.filter(|expiry| *expiry > world.now));
+            }
             ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }
                 if kind == OperationKind::Put && status != OpStatus::Failed =>
             {
