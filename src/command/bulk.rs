@@ -42,7 +42,7 @@ const MAX_FILL: usize = 1_000_000;
 
 /// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.
 pub(super) fn fill(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     keys: usize,
     options: &RequestOptions,
     progress: ProgressFn<'_>,
@@ -86,7 +86,7 @@ pub(super) fn fill(
 /// Puts the records of a file. Stops at the first that cannot be put, so that "n keys" always
 /// means the first n.
 pub(super) fn load(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     path: &Path,
     open_input: OpenFn<'_>,
     layout: &FileLayout,
@@ -225,7 +225,7 @@ fn format_record(
 /// The file is renamed into place only when complete, so a partial dump is never mistaken for a
 /// full one.
 pub(super) fn dump(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     path: &Path,
     format: Option<FileFormat>,
     options: &RequestOptions,
@@ -311,7 +311,7 @@ fn unsupported_format_hint(path: &Path) -> Option<&'static str> {
 
 /// Passes the header of the format to `write`, and then the line of each key that has a value.
 fn write_lines(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     keys: Vec<Vec<u8>>,
     file_name: &str,
     format: Option<FileFormat>,
@@ -355,7 +355,7 @@ fn write_lines(
 
 /// Reads every key as [`dump`] does, but writes no file. A replay of the session runs this in place
 /// of a `dump`.
-pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
+pub(super) fn read_all(backend: &mut dyn Backend, options: &RequestOptions) {
     let Ok(Scanned { found, skipped, is_rebalancing }) = backend.scan() else { return };
     if is_rebalancing || has_unreadable_range(backend, &skipped, options) {
         return;
@@ -366,7 +366,7 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
 
 /// Reads `keys` in batches, and passes the replies to `on_read` in order.
 fn read_keys(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     keys: &[Vec<u8>],
     options: &RequestOptions,
     progress: ProgressFn<'_>,
@@ -408,7 +408,7 @@ fn read_keys(
 /// Returns true if some range of the ring has a replica among the `skipped` nodes, which are down,
 /// and too few others for a read. The scan could then silently miss acknowledged keys.
 fn has_unreadable_range(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     skipped: &[String],
     options: &RequestOptions,
 ) -> bool {
@@ -440,7 +440,7 @@ fn has_unreadable_range(
 /// Returns the hint for an unreadable range. It offers a lower consistency level only if that
 /// would help.
 fn unreadable_range_hint(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     skipped: &[String],
     options: &RequestOptions,
 ) -> &'static str {
@@ -467,7 +467,7 @@ pub(super) fn scan_notes<T>(scanned: &Scanned<T>) -> Vec<String> {
 
 /// Puts a single key, and waits for the reply.
 pub(super) fn put(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     key: &[u8],
     value: Value,
     options: &RequestOptions,
@@ -478,7 +478,7 @@ pub(super) fn put(
 
 /// Reads a single key, and waits for the reply.
 pub(super) fn get(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     key: &[u8],
     options: &RequestOptions,
 ) -> Result<ReadReport, Error> {

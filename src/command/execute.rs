@@ -44,7 +44,7 @@ const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
 /// rejected. Interrupted commands return [`CommandError::Stopped`]. Session commands, and commands
 /// that the backend does not support, return [`Error::Unsupported`].
 pub fn execute(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -53,7 +53,7 @@ pub fn execute(
 
 /// Like [`execute`], but opens the file that the command reads with `open_input`.
 pub(crate) fn execute_with(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: Command,
     open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
@@ -87,7 +87,7 @@ pub(crate) fn execute_with(
 
 /// Runs a command, as a step of the transaction named `current_transaction` if there is one.
 fn dispatch(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: Command,
     current_transaction: Option<String>,
     open_input: OpenFn<'_>,
@@ -142,14 +142,14 @@ fn key_change_of(command: &Command) -> Option<&KeyChange> {
 }
 
 /// Sends the reads of a `dump` again, and writes no file.
-pub(crate) fn repeat_dump(backend: &mut impl CommandBackend, options: &RequestOptions) {
+pub(crate) fn repeat_dump(backend: &mut dyn CommandBackend, options: &RequestOptions) {
     bulk::read_all(backend, options);
     record_sender(backend, &RequestSender::ManyKeys);
 }
 
 /// Records which command sent the requests that `goto` has left in flight, so that their replies
 /// render correctly.
-fn record_sender(backend: &mut impl CommandBackend, sender: &RequestSender) {
+fn record_sender(backend: &mut dyn CommandBackend, sender: &RequestSender) {
     if let Some(cluster) = backend.simulator() {
         cluster.session().set_sender_of_left_requests(sender);
     }
@@ -196,7 +196,7 @@ pub(crate) fn take_ended(
     Some((name, Ok(response)))
 }
 
-fn access_keys(backend: &mut impl CommandBackend, command: DataCommand) -> Result<Response, Error> {
+fn access_keys(backend: &mut dyn CommandBackend, command: DataCommand) -> Result<Response, Error> {
     Ok(match command {
         DataCommand::Get { key, quiet, options } => {
             Response::Get { read: get(backend, &key, &options)?, quiet }
@@ -213,7 +213,7 @@ fn access_keys(backend: &mut impl CommandBackend, command: DataCommand) -> Resul
 }
 
 fn access_in_bulk(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: BulkCommand,
     open_input: OpenFn<'_>,
     progress: ProgressFn<'_>,
@@ -239,7 +239,7 @@ fn access_in_bulk(
 }
 
 fn operate(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: OperatorCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -290,7 +290,7 @@ pub(crate) fn admin_name(command: &AdminCommand) -> &'static str {
 
 /// Runs an admin command, reporting its progress.
 fn administer(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     command: AdminCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -301,7 +301,7 @@ fn administer(
     result.map(Response::Admin).map_err(|error| interrupted(backend, name, error))
 }
 
-fn inspect(backend: &mut impl CommandBackend, command: InspectCommand) -> Result<Response, Error> {
+fn inspect(backend: &mut dyn CommandBackend, command: InspectCommand) -> Result<Response, Error> {
     let has_ring = backend.inspection().is_ok();
     Ok(match command {
         // Real servers are listed with their addresses, which other programs need.
@@ -516,7 +516,7 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
 
 /// Turns a fault on or off.
 fn change_fault(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: FaultCommand,
     open_input: OpenFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -529,7 +529,8 @@ fn change_fault(
         }
         FaultCommand::Resume { name } => return Ok(resume(backend, name)?),
         FaultCommand::Kill { name, at, power_loss } if let Some(zone) = zone::named_by(&name) => {
-            let kill_node = |backend: &mut _, name| kill(backend, name, at, power_loss);
+            let kill_node =
+                |backend: &mut dyn CommandBackend, name| kill(backend, name, at, power_loss);
             return Ok(zone::kill(backend, zone, kill_node)?);
         }
         FaultCommand::Kill { name, at, power_loss } => {
@@ -555,7 +556,7 @@ fn change_fault(
     Ok(Response::Faulted(backend.faults()?.inject(fault)?))
 }
 
-fn resume(backend: &mut impl Backend, name: String) -> Result<Response, Error> {
+fn resume(backend: &mut dyn Backend, name: String) -> Result<Response, Error> {
     let report = backend.faults()?.resume_node(&name)?;
     // Only the simulator counts the messages that waited for the node.
     Ok(match report.waited {
@@ -566,7 +567,7 @@ fn resume(backend: &mut impl Backend, name: String) -> Result<Response, Error> {
 
 /// Kills a node now, or `at` a stage of the next ring change.
 fn kill(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     name: String,
     at: Option<KillStage>,
     power_loss: bool,
@@ -598,7 +599,7 @@ fn kill(
 
 /// Returns the nodes on each side of a partition, whose `sides` may name zones.
 fn nodes_of_sides(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     sides: Vec<Vec<String>>,
 ) -> Result<Vec<Vec<String>>, CommandError> {
     let mut expanded = Vec::new();
@@ -614,7 +615,7 @@ fn nodes_of_sides(
 }
 
 /// Returns E401 if all nodes are on the same `side` of a partition.
-fn check_other_side(backend: &mut impl Backend, side: &[String]) -> Result<(), CommandError> {
+fn check_other_side(backend: &mut dyn Backend, side: &[String]) -> Result<(), CommandError> {
     let names = match backend.servers() {
         Ok(servers) => servers.server_names(),
         Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
@@ -627,7 +628,7 @@ fn check_other_side(backend: &mut impl Backend, side: &[String]) -> Result<(), C
 
 /// Sets the default consistency levels that are given, and returns both.
 fn set_consistency(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     read: Option<Level>,
     write: Option<Level>,
 ) -> Result<Response, Error> {
@@ -640,7 +641,7 @@ fn set_consistency(
 }
 
 /// Returns a note if a level needs more replicas than a key has.
-fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels) -> Option<String> {
+fn unreachable_level(backend: &mut dyn Backend, Levels { read, write }: Levels) -> Option<String> {
     let ring = backend.inspection().ok()?.ring_report();
     let replicas = ring.tokens.first()?.replicas.len();
 
@@ -688,7 +689,7 @@ fn is_primary(ring: &RingReport, name: &str, key: &[u8]) -> bool {
 }
 
 /// Returns the virtual time, which is always zero on a real store.
-fn virtual_time(backend: &mut impl CommandBackend) -> Time {
+fn virtual_time(backend: &mut dyn CommandBackend) -> Time {
     match backend.simulator() {
         Some(cluster) => cluster.now(),
         None => Time::default(),
@@ -696,7 +697,7 @@ fn virtual_time(backend: &mut impl CommandBackend) -> Time {
 }
 
 /// Returns the TTL to show with a write. Only the simulator reports one.
-fn reported_ttl(backend: &mut impl CommandBackend, options: &RequestOptions) -> Option<Duration> {
+fn reported_ttl(backend: &mut dyn CommandBackend, options: &RequestOptions) -> Option<Duration> {
     if backend.simulator().is_some() { options.ttl.map(Into::into) } else { None }
 }
 
@@ -712,7 +713,7 @@ fn write_response(action: &KeyAction, report: WriteReport, ttl: Option<Duration>
 
 /// Reads keys one after the other. An invalid key is refused before any is sent.
 fn get_many(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     keys: Vec<Vec<u8>>,
     options: &RequestOptions,
 ) -> Result<Response, Error> {
@@ -731,7 +732,7 @@ fn get_many(
 
 /// Writes pairs one after the other. A pair outside the limits is refused before any is sent.
 fn put_many(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     pairs: Vec<(Vec<u8>, Vec<u8>)>,
     options: &RequestOptions,
 ) -> Result<Response, Error> {
@@ -814,7 +815,7 @@ fn check_invariants(
 }
 
 /// Rewords the error of an interrupted ring change, which continues in the background.
-fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
+fn interrupted(backend: &mut dyn Backend, command: &'static str, error: Error) -> CommandError {
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let detail = format!(
@@ -827,7 +828,7 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
 }
 
 /// Refuses a weight that gives a node no token, or too many.
-fn check_weight(backend: &mut impl CommandBackend, weight: f64) -> Result<(), CommandError> {
+fn check_weight(backend: &mut dyn CommandBackend, weight: f64) -> Result<(), CommandError> {
     let vnodes = match backend.simulator() {
         Some(cluster) => cluster.config().vnodes,
         None => DEFAULT_VNODES,

@@ -47,7 +47,7 @@ impl<'a> Hints<'a> {
     pub(crate) const NODE: Hints<'a> = Hints { target: Target::Node, change: None };
 
     /// Returns the hints for `backend` in its present state.
-    pub(crate) fn new(backend: &mut impl CommandBackend) -> Hints<'a> {
+    pub(crate) fn new(backend: &mut dyn CommandBackend) -> Hints<'a> {
         let target = if let Some(cluster) = backend.simulator() {
             Target::Simulator(cluster.inspect().obstacles())
         } else if backend.faults().is_ok() {

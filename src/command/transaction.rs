@@ -37,7 +37,7 @@ use super::{Command, CommandBackend, CommandError, Hints, Response, UsageError, 
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     command: TransactionCommand,
 ) -> Result<Response, CommandError> {
     let runs_transactions = backend.runs_transactions();
@@ -117,7 +117,7 @@ fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
 /// Closes a transaction for commit, or retrieves an indeterminate one to retry. Fails with E141 if
 /// spoiled.
 fn end_for_commit(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     name: Option<String>,
 ) -> Result<CommitAttempt, CommandError> {
     let open = backend.open_transactions()?;
@@ -142,7 +142,7 @@ fn end_for_commit(
 }
 
 /// Fails with E141 if the current transaction is spoiled.
-fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), CommandError> {
+fn check_not_spoiled(backend: &mut dyn Backend) -> Result<(), CommandError> {
     let open = backend.open_transactions()?;
     let Some(name) = open.current() else { return Ok(()) };
     let Some(step) = open.failed_step() else { return Ok(()) };
@@ -156,7 +156,7 @@ fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), CommandError> {
 }
 
 /// Returns `hint`, which says to begin again, unless the backend lacks transactions.
-fn begin_again_hint(backend: &mut impl Backend, hint: &'static str) -> &'static str {
+fn begin_again_hint(backend: &mut dyn Backend, hint: &'static str) -> &'static str {
     if backend.runs_transactions() { hint } else { WITHOUT_TRANSACTIONS }
 }
 
@@ -178,7 +178,7 @@ struct CommitAttempt {
 
 /// Sends a commit and waits for its result. An empty transaction needs no request.
 fn commit(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     attempt: CommitAttempt,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
@@ -191,7 +191,7 @@ fn commit(
 
 /// Returns the response to a commit that `goto` had left in flight.
 pub(super) fn conclude_stopped(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     name: String,
     transaction: Transaction,
     reply: Result<OpReport, Error>,
@@ -202,7 +202,7 @@ pub(super) fn conclude_stopped(
 
 /// Turns the reply to a commit into a response or an error.
 fn conclude(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     attempt: CommitAttempt,
     reply: Result<OpReport, Error>,
 ) -> Result<Response, CommandError> {
@@ -254,7 +254,7 @@ fn explain(
 impl CommitAttempt {
     /// Returns the error to show for this attempt. If the commit is still in flight or its outcome
     /// is unknown, also records that in the session's transactions.
-    fn on_error(&self, backend: &mut impl CommandBackend, error: &Error) -> CommandError {
+    fn on_error(&self, backend: &mut dyn CommandBackend, error: &Error) -> CommandError {
         let name = &self.name;
 
         // An interrupted commit stays in flight, and is reported when it ends.
@@ -287,7 +287,7 @@ impl CommitAttempt {
     /// because the earlier attempt may have committed.
     fn on_failed_repeat(
         &self,
-        backend: &mut impl CommandBackend,
+        backend: &mut dyn CommandBackend,
         error: &Error,
         cause: Diagnostic,
     ) -> Diagnostic {
@@ -317,7 +317,7 @@ impl CommitAttempt {
     }
 
     /// Keeps the transaction, so that `commit NAME` can send it again.
-    fn keep_for_repeat(&self, backend: &mut impl Backend) {
+    fn keep_for_repeat(&self, backend: &mut dyn Backend) {
         if let Ok(open) = backend.open_transactions() {
             open.keep_indeterminate(self.name.clone(), self.transaction.clone());
         }
@@ -364,7 +364,7 @@ fn aborted(name: &str, error: &Error, cause: Diagnostic) -> Diagnostic {
 }
 
 /// Returns the name of the current transaction, if there is one.
-pub(super) fn current(backend: &mut impl Backend) -> Option<String> {
+pub(super) fn current(backend: &mut dyn Backend) -> Option<String> {
     Some(backend.open_transactions().ok()?.current()?.to_owned())
 }
 
@@ -440,7 +440,7 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
 
 /// Rejects `command`, and spoils the current transaction.
 pub(super) fn refuse_step(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     command: &'static str,
 ) -> Result<Response, CommandError> {
     let instead = "run `abort`, then try again outside a transaction".to_owned();
@@ -451,7 +451,7 @@ pub(super) fn refuse_step(
 
 /// Executes a step of the current transaction `name`.
 pub(super) fn take_step(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     name: String,
     command: DataCommand,
 ) -> Result<Response, CommandError> {
@@ -463,10 +463,10 @@ pub(super) fn take_step(
 }
 
 /// Runs a step unless the current transaction is spoiled. A failure spoils the transaction.
-fn run_step<B: Backend>(
-    backend: &mut B,
+fn run_step(
+    backend: &mut dyn Backend,
     text: String,
-    step: impl FnOnce(&mut B) -> Result<Response, CommandError>,
+    step: impl FnOnce(&mut dyn Backend) -> Result<Response, CommandError>,
 ) -> Result<Response, CommandError> {
     check_not_spoiled(backend)?;
     let result = step(backend);
@@ -479,11 +479,11 @@ fn run_step<B: Backend>(
 }
 
 /// A backend that has a current transaction.
-struct InTransaction<'a, B> {
-    backend: &'a mut B,
+struct InTransaction<'a> {
+    backend: &'a mut dyn Backend,
 }
 
-impl<B: Backend> InTransaction<'_, B> {
+impl InTransaction<'_> {
     /// Runs a key command, and returns the keys that it has read or buffered.
     fn access(&mut self, command: DataCommand) -> Result<Vec<KeyAccess>, CommandError> {
         Ok(match command {

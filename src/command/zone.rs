@@ -20,7 +20,7 @@ pub(crate) fn unsupported() -> Error {
 
 /// Replaces each zone among `words` with the names of its nodes.
 pub(super) fn expand(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     words: Vec<String>,
 ) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
@@ -34,10 +34,10 @@ pub(super) fn expand(
 }
 
 /// Calls `kill_node` for each running node of a zone.
-pub(super) fn kill<B: CommandBackend>(
-    backend: &mut B,
+pub(super) fn kill(
+    backend: &mut dyn CommandBackend,
     zone: String,
-    kill_node: impl Fn(&mut B, String) -> Result<Response, Error>,
+    kill_node: impl Fn(&mut dyn CommandBackend, String) -> Result<Response, Error>,
 ) -> Result<Response, Error> {
     let names = select(backend, &zone, |state| state != NodeState::Down)?;
     if names.is_empty() {
@@ -55,7 +55,7 @@ pub(super) fn kill<B: CommandBackend>(
 
 /// Restarts the nodes of a zone that are down, or whose WAL has failed.
 pub(super) fn restart(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     zone: String,
     progress: ProgressFn<'_>,
 ) -> Result<Response, Error> {
@@ -80,7 +80,7 @@ pub(super) fn restart(
 
 /// Returns the names of the nodes in a zone whose state `is_wanted`.
 fn select(
-    backend: &mut impl CommandBackend,
+    backend: &mut dyn CommandBackend,
     zone: &str,
     is_wanted: impl Fn(NodeState) -> bool,
 ) -> Result<Vec<String>, Error> {
@@ -88,6 +88,6 @@ fn select(
     Ok(nodes.into_iter().filter(|(_, state)| is_wanted(*state)).map(|(name, _)| name).collect())
 }
 
-fn simulator(backend: &mut impl CommandBackend) -> Result<&mut Cluster, Error> {
+fn simulator(backend: &mut dyn CommandBackend) -> Result<&mut Cluster, Error> {
     backend.simulator().ok_or_else(unsupported)
 }

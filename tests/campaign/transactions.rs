@@ -17,8 +17,8 @@ use kvsim_core::types::{
     Duration, Invariant, Key, Level, Limits, Time, Value, Violation, parse_integer,
 };
 use kvsim_sim::api::{
-    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport,
-    RequestOptions, Transaction,
+    Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport, RequestOptions,
+    Transaction,
 };
 use kvsim_sim::cluster::Cluster;
 

@@ -13,7 +13,7 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Invariant, Key, Level, Time, Value, Version, Violation};
 use kvsim_sim::api::{
-    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions,
+    Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions,
 };
 use kvsim_sim::cluster::Cluster;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};

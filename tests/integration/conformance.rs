@@ -70,9 +70,9 @@ fn live_nodes_conform() {
 
 /// Runs each check whose features are all `offered`. A backend cannot avoid a check by omitting a
 /// feature, because it must then refuse that feature's commands.
-fn assert_conforms<B: CommandBackend>(backend: &mut B, offered: &[Feature]) {
-    type Check<B> = fn(&mut B);
-    let checks: &[(&[Feature], Check<B>)] = &[
+fn assert_conforms(backend: &mut dyn CommandBackend, offered: &[Feature]) {
+    type Check = fn(&mut dyn CommandBackend);
+    let checks: &[(&[Feature], Check)] = &[
         (&[], assert_serves_keys),
         (&[Changes], assert_changes_keys),
         (&[Versions], assert_knows_versions),
@@ -100,7 +100,7 @@ fn assert_conforms<B: CommandBackend>(backend: &mut B, offered: &[Feature]) {
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and
 /// times.
-fn assert_serves_keys(backend: &mut impl CommandBackend) {
+fn assert_serves_keys(backend: &mut dyn CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let dump = format!("dump '{}'", file.display());
@@ -143,9 +143,10 @@ fn assert_serves_keys(backend: &mut impl CommandBackend) {
 }
 
 /// Runs conditional writes and increments, and looks for a part of each answer or error.
-fn assert_changes_keys(backend: &mut impl CommandBackend) {
-    let answer =
-        |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+fn assert_changes_keys(backend: &mut dyn CommandBackend) {
+    let answer = |backend: &mut dyn CommandBackend, line: &str| {
+        run(backend, line).unwrap_or_else(|error| error.to_string())
+    };
     let script = [
         ("put lock ann --if nobody", "KV-E139 the condition does not hold: 'lock' has no value"),
         ("put lock ann --if-absent", "PUT lock = ann\n"),
@@ -173,9 +174,10 @@ fn assert_changes_keys(backend: &mut impl CommandBackend) {
 }
 
 /// Writes on the condition of a version, which a refusal has named.
-fn assert_knows_versions(backend: &mut impl CommandBackend) {
-    let answer =
-        |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+fn assert_knows_versions(backend: &mut dyn CommandBackend) {
+    let answer = |backend: &mut dyn CommandBackend, line: &str| {
+        run(backend, line).unwrap_or_else(|error| error.to_string())
+    };
     run(backend, "put n 1").unwrap();
     // A refused condition leaves the version as it was.
     let refusal = answer(backend, "put n 0 --if-absent");
@@ -187,7 +189,7 @@ fn assert_knows_versions(backend: &mut impl CommandBackend) {
 }
 
 /// Interleaves two transactions, and looks for a part of each answer or error.
-fn assert_runs_transactions(backend: &mut impl CommandBackend) {
+fn assert_runs_transactions(backend: &mut dyn CommandBackend) {
     let script = [
         ("mput ann 100 bob 100", ""),
         ("begin late", ""),
@@ -209,7 +211,7 @@ fn assert_runs_transactions(backend: &mut impl CommandBackend) {
 }
 
 /// Runs `lines`, which increment a key that has a TTL.
-fn assert_increment_keeps_ttl(backend: &mut impl CommandBackend, lines: &[&str]) {
+fn assert_increment_keeps_ttl(backend: &mut dyn CommandBackend, lines: &[&str]) {
     run(backend, "put visits 1 --ttl 1h").unwrap();
     let before = read(backend, "visits");
     for line in lines {
@@ -223,7 +225,7 @@ fn assert_increment_keeps_ttl(backend: &mut impl CommandBackend, lines: &[&str])
 }
 
 /// A write replaces the TTL along with the value, and a refused write changes neither.
-fn assert_writes_set_ttl(backend: &mut impl CommandBackend) {
+fn assert_writes_set_ttl(backend: &mut dyn CommandBackend) {
     let script = [
         ("put timed 1 --ttl 1h --if-absent", Some(1)),
         ("put timed 2 --ttl 5h --if-absent", Some(1)),
@@ -245,7 +247,7 @@ fn assert_writes_set_ttl(backend: &mut impl CommandBackend) {
 }
 
 /// Lets a key expire, and checks that neither a listing nor an increment sees its value.
-fn assert_expired_key_is_absent(backend: &mut impl CommandBackend) {
+fn assert_expired_key_is_absent(backend: &mut dyn CommandBackend) {
     run(backend, "put brief 41 --ttl 1ms").unwrap();
     let has_expired = (0..600).any(|_| {
         // etcd rounds a TTL up to seconds. On a backend that cannot wait, the gets take long
@@ -260,7 +262,7 @@ fn assert_expired_key_is_absent(backend: &mut impl CommandBackend) {
 }
 
 /// Overwrites a key with a TTL and one without, and loads a dump of them.
-fn assert_dump_keeps_ttl(backend: &mut impl CommandBackend) {
+fn assert_dump_keeps_ttl(backend: &mut dyn CommandBackend) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.tsv");
     let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
@@ -274,7 +276,7 @@ fn assert_dump_keeps_ttl(backend: &mut impl CommandBackend) {
 }
 
 /// Reads a key in a batch, because every store then reports the TTL.
-fn read(backend: &mut impl CommandBackend, key: &str) -> ReadReport {
+fn read(backend: &mut dyn CommandBackend, key: &str) -> ReadReport {
     let get = KeyRequest::new(key.as_bytes(), KeyAction::Get, &RequestOptions::default()).unwrap();
     backend.call_batch(vec![get]).remove(0).unwrap().into_read()
 }
@@ -286,7 +288,7 @@ fn hours_left(read: &ReadReport) -> Option<u64> {
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147
 /// otherwise.
-fn assert_offers(backend: &mut impl CommandBackend, offered: &[Feature]) {
+fn assert_offers(backend: &mut dyn CommandBackend, offered: &[Feature]) {
     let needs = [
         (Consistency, vec!["consistency --write quorum"]),
         (Repair, vec!["repair"]),
@@ -335,7 +337,7 @@ fn assert_offers(backend: &mut impl CommandBackend, offered: &[Feature]) {
 }
 
 /// Checks that each answer has all the names of the simulated cluster's, also for each node.
-fn assert_json_names(backend: &mut impl CommandBackend, lines: &[&str]) {
+fn assert_json_names(backend: &mut dyn CommandBackend, lines: &[&str]) {
     let mut simulated = simulated();
     run(&mut simulated, "wait failover").unwrap();
     for line in lines {
@@ -354,7 +356,7 @@ fn simulated() -> Cluster {
 }
 
 /// Executes one command, and returns its JSON.
-fn json(backend: &mut impl CommandBackend, line: &str) -> serde_json::Value {
+fn json(backend: &mut dyn CommandBackend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| {}).unwrap();
     serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response))
@@ -362,7 +364,7 @@ fn json(backend: &mut impl CommandBackend, line: &str) -> serde_json::Value {
 }
 
 /// Executes one command, and returns its text.
-fn run(backend: &mut impl CommandBackend, line: &str) -> Result<String, CommandError> {
+fn run(backend: &mut dyn CommandBackend, line: &str) -> Result<String, CommandError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;
     let response = execute(backend, parse(statement)?.command, &mut |_| {})?;
     Ok(String::from_utf8(render_text(&response, TextStyle::default())).unwrap())

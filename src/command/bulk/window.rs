@@ -8,16 +8,18 @@
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
-use kvsim_core::types::{ByToken, Duration, Key, Time};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{ByToken, Duration, Key};
+use kvsim_sim::Cluster;
 use kvsim_sim::api::{Backend, Diagnostic, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{CommandBackend, Hints};
 
 /// The pending puts. They count as acknowledged in the order in which they were started.
-pub(super) struct PutWindow<B: Backend> {
+pub(super) struct PutWindow {
     /// On a simulated cluster: the started puts, oldest first.
-    in_flight: VecDeque<PendingPut<B>>,
+    in_flight: VecDeque<PendingPut>,
     /// On a real store: the puts for the next batch, each with its number.
     batch: Vec<(u64, KeyRequest)>,
     /// The keys of the puts in `in_flight` or `batch`.
@@ -34,12 +36,12 @@ pub(super) struct PutWindow<B: Backend> {
     pub took: Duration,
 }
 
-struct PendingPut<B: Backend> {
+struct PendingPut {
     number: u64,
     key: Key,
     bytes: usize,
     has_ttl: bool,
-    pending: B::Pending,
+    id: OperationId,
 }
 
 /// The first put that failed. Later puts, up to the number `last_sent`, may have taken effect.
@@ -49,7 +51,7 @@ pub(super) struct FailedPut {
     pub cause: Box<Diagnostic>,
 }
 
-impl<B: CommandBackend> PutWindow<B> {
+impl PutWindow {
     pub fn new() -> Self {
         PutWindow {
             in_flight: VecDeque::new(),
@@ -69,7 +71,7 @@ impl<B: CommandBackend> PutWindow<B> {
     /// An error names a put by its `number`: its line in `load`, or the N of `keyN` in `fill`.
     pub fn put(
         &mut self,
-        backend: &mut B,
+        backend: &mut dyn CommandBackend,
         number: u64,
         key: &[u8],
         value: &[u8],
@@ -79,29 +81,29 @@ impl<B: CommandBackend> PutWindow<B> {
             Ok(request) => request,
             Err(error) => return self.fail(backend, number, &error),
         };
-        // A real store blocks in `start`, so only a batch makes its puts overlap.
-        if backend.simulator().is_none() {
+        // A real store blocks in `call`, so only a batch makes its puts overlap.
+        let Some(cluster) = backend.simulator() else {
             return self.add_to_batch(backend, number, request, value.len());
-        }
+        };
 
         // Serialise puts to the same key, so that the later line wins.
         while self.pending_keys.contains(&request.key) {
-            self.wait_for_oldest(backend)?;
+            self.wait_for_oldest(cluster)?;
         }
 
         let key = request.key.clone();
-        let pending = match backend.start(request) {
-            Ok(pending) => pending,
+        let id = match cluster.start(request) {
+            Ok(id) => id,
             Err(error) => return self.fail(backend, number, &error),
         };
         let bytes = value.len();
         let has_ttl = options.ttl.is_some();
         self.pending_bytes += bytes;
         self.pending_keys.insert(key.clone());
-        self.in_flight.push_back(PendingPut { number, key, bytes, has_ttl, pending });
+        self.in_flight.push_back(PendingPut { number, key, bytes, has_ttl, id });
 
-        while self.in_flight.len() >= backend.max_batch() || self.pending_bytes >= MAX_BYTES {
-            self.wait_for_oldest(backend)?;
+        while self.in_flight.len() >= cluster.max_batch() || self.pending_bytes >= MAX_BYTES {
+            self.wait_for_oldest(cluster)?;
         }
         Ok(())
     }
@@ -112,16 +114,22 @@ impl<B: CommandBackend> PutWindow<B> {
     }
 
     /// Waits for all puts.
-    pub fn finish(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+    pub fn finish(&mut self, backend: &mut dyn CommandBackend) -> Result<(), FailedPut> {
+        let Some(cluster) = backend.simulator() else { return self.send_batch(backend) };
         while !self.in_flight.is_empty() {
-            self.wait_for_oldest(backend)?;
+            self.wait_for_oldest(cluster)?;
         }
-        self.send_batch(backend)
+        Ok(())
     }
 
     /// Returns the error for a put that could not start. Waits for the earlier puts first, and
     /// returns their error instead if one of them fails.
-    fn fail(&mut self, backend: &mut B, number: u64, error: &Error) -> Result<(), FailedPut> {
+    fn fail(
+        &mut self,
+        backend: &mut dyn CommandBackend,
+        number: u64,
+        error: &Error,
+    ) -> Result<(), FailedPut> {
         self.finish(backend)?;
         let cause = Hints::new(backend).diagnose(error).into();
         Err(FailedPut { number, last_sent: number, cause })
@@ -129,7 +137,7 @@ impl<B: CommandBackend> PutWindow<B> {
 
     fn add_to_batch(
         &mut self,
-        backend: &mut B,
+        backend: &mut dyn CommandBackend,
         number: u64,
         put: KeyRequest,
         bytes: usize,
@@ -148,7 +156,7 @@ impl<B: CommandBackend> PutWindow<B> {
         Ok(())
     }
 
-    fn send_batch(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+    fn send_batch(&mut self, backend: &mut dyn CommandBackend) -> Result<(), FailedPut> {
         if self.batch.is_empty() {
             return Ok(());
         }
@@ -189,16 +197,16 @@ impl<B: CommandBackend> PutWindow<B> {
     }
 
     /// Waits for the oldest put. If it fails, waits for all others too, and ignores their results.
-    fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+    fn wait_for_oldest(&mut self, cluster: &mut Cluster) -> Result<(), FailedPut> {
         let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
         self.pending_bytes -= oldest.bytes;
         self.pending_keys.remove(&oldest.key);
 
-        let before = virtual_time(backend);
-        match backend.wait_for(oldest.pending) {
+        let before = cluster.now();
+        match cluster.wait_for(oldest.id) {
             Ok(_) => {
                 // Count only the wait, not the put's latency, because the puts overlap.
-                let waited = virtual_time(backend).since(before);
+                let waited = cluster.now().since(before);
                 self.acknowledge(&oldest.key, oldest.has_ttl, waited);
                 Ok(())
             }
@@ -211,13 +219,13 @@ impl<B: CommandBackend> PutWindow<B> {
 
                 self.pending_keys.clear();
                 for put in self.in_flight.drain(..) {
-                    // The backend retains each reply until it is collected.
-                    drop(backend.wait_for(put.pending));
+                    // The cluster retains each reply until it is collected.
+                    drop(cluster.wait_for(put.id));
                 }
                 Err(FailedPut {
                     number,
                     last_sent,
-                    cause: Hints::new(backend).diagnose(&error).into(),
+                    cause: Hints::new(cluster).diagnose(&error).into(),
                 })
             }
         }
@@ -229,10 +237,6 @@ fn may_have_written(reply: &Result<OpReport, Error>) -> bool {
         Ok(_) => true,
         Err(error) => error.is_indeterminate(),
     }
-}
-
-fn virtual_time(backend: &mut impl CommandBackend) -> Time {
-    backend.simulator().expect("only a simulated cluster has puts in flight").now()
 }
 
 /// The size of the values in flight. It bounds memory use with large values.

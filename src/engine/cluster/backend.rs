@@ -25,10 +25,7 @@ use crate::engine::EngineKind;
 use crate::engine::adapter::{self, error};
 use crate::engine::workload::BackgroundClients;
 
-/// Requests complete synchronously in `start`.
 impl Backend for EngineCluster {
-    type Pending = OpReport;
-
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
         Ok(&mut self.transactions)
     }
@@ -37,7 +34,7 @@ impl Backend for EngineCluster {
         self.client.own_nodes().is_some()
     }
 
-    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
         // `mput` and `mget` continue after a key has failed, even if Ctrl-C was the reason.
         if self.retry.is_interrupted() {
             let message = "the request was not sent, because the command was stopped";
@@ -52,10 +49,6 @@ impl Backend for EngineCluster {
 
     fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
         self.send_batch(requests).unwrap_or_else(|error| vec![Err(error)])
-    }
-
-    fn wait_for(&mut self, reply: OpReport) -> Result<OpReport, Error> {
-        Ok(reply)
     }
 
     /// Skips the temporary keys under the session's prefix, and keys that are invalid in kvsim.

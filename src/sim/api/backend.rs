@@ -1,8 +1,8 @@
 //! The backend traits. [`Backend`] serves keys, and the other traits are optional capabilities.
 //!
 //! A caller asks for the capability that it needs, such as [`Backend::faults`], and gets E147 if
-//! the backend lacks it. Virtual time, tracing and dry runs exist only in the simulator, so they
-//! are plain methods of its `Cluster`.
+//! the backend lacks it. Virtual time, requests in flight, tracing and dry runs exist only in
+//! the simulator, so they are plain methods of its `Cluster`.
 
 use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 
@@ -15,25 +15,14 @@ use super::report::{
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 
-/// A key-value store. Only [`start`](Backend::start), [`wait_for`](Backend::wait_for) and
-/// [`scan`](Backend::scan) are required.
-///
-/// Starting a request is separate from waiting for it, so that one thread can have many in flight.
-/// A blocking backend does all its work in `start`, and uses the reply as its `Pending`.
+/// A key-value store. Only [`call`](Backend::call) and [`scan`](Backend::scan) are required.
 pub trait Backend {
-    /// A request in flight.
-    type Pending;
-
-    /// Starts a request.
+    /// Sends a request, and waits for its reply.
     ///
     /// # Errors
-    /// E147 if the backend cannot run the request atomically, or does not support its TTL. Other
-    /// errors may come from here or from `wait_for`. [`Error::is_indeterminate`] tells whether the
-    /// request may have taken effect.
-    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error>;
-
-    /// Waits for the reply to a request.
-    fn wait_for(&mut self, pending: Self::Pending) -> Result<OpReport, Error>;
+    /// E147 if the backend cannot run the request atomically, or does not support its TTL.
+    /// [`Error::is_indeterminate`] tells whether a failed request may have taken effect.
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error>;
 
     /// Returns all keys that have a value, in byte order.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
@@ -42,12 +31,6 @@ pub trait Backend {
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
         let Scanned { found, skipped, is_rebalancing } = self.scan()?;
         Ok(Scanned { found: found.len() as u64, skipped, is_rebalancing })
-    }
-
-    /// Starts a request, and waits for its reply.
-    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
-        let pending = self.start(request)?;
-        self.wait_for(pending)
     }
 
     /// Returns the number of requests that a bulk command may have in flight.
@@ -62,8 +45,7 @@ pub trait Backend {
     /// The requests are all puts or all gets, have distinct keys, and share all options except the
     /// TTL. A get reports the value's TTL, even if that takes another request.
     fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
-        let started: Vec<_> = requests.into_iter().map(|request| self.start(request)).collect();
-        started.into_iter().map(|pending| self.wait_for(pending?)).collect()
+        requests.into_iter().map(|request| self.call(request)).collect()
     }
 
     /// Returns true if the user has interrupted the running command.

@@ -21,11 +21,10 @@ const EVENTS_PER_REPORT: u64 = 2_000;
 /// CPU cache.
 const MAX_BATCH: usize = 128;
 
-/// Virtual time advances only while the caller waits for a reply.
-impl Backend for Cluster {
-    type Pending = OperationId;
-
-    fn start(
+impl Cluster {
+    /// Starts a request without waiting, so that the caller can have many in flight.
+    #[doc(hidden)]
+    pub fn start(
         &mut self,
         KeyRequest { key, action, options }: KeyRequest,
     ) -> Result<OperationId, Error> {
@@ -37,6 +36,33 @@ impl Backend for Cluster {
             effects.expect_request(&self.world);
         }
         self.start_recorded(key, action, &options)
+    }
+
+    /// Waits for the reply to a request that [`Cluster::start`] has started.
+    #[doc(hidden)]
+    pub fn wait_for(&mut self, id: OperationId) -> Result<OpReport, Error> {
+        loop {
+            if let Some(reply) = self.clients().poll(id) {
+                return reply;
+            }
+            if !self.step_until_stop() {
+                self.replies.leave_in_flight(&self.world, id);
+                return Err(STOPPED);
+            }
+        }
+    }
+}
+
+/// Virtual time advances only while the caller waits for a reply.
+impl Backend for Cluster {
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
+        let id = self.start(request)?;
+        self.wait_for(id)
+    }
+
+    fn call_batch(&mut self, requests: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        let started: Vec<_> = requests.into_iter().map(|request| self.start(request)).collect();
+        started.into_iter().map(|id| self.wait_for(id?)).collect()
     }
 
     /// Reads all nodes at one instant, so a ring change cannot hide a key.
@@ -54,18 +80,6 @@ impl Backend for Cluster {
             skipped: self.world.hosts.down_nodes(),
             is_rebalancing: false,
         })
-    }
-
-    fn wait_for(&mut self, id: OperationId) -> Result<OpReport, Error> {
-        loop {
-            if let Some(reply) = self.clients().poll(id) {
-                return reply;
-            }
-            if !self.step_until_stop() {
-                self.replies.leave_in_flight(&self.world, id);
-                return Err(STOPPED);
-            }
-        }
     }
 
     /// Nodes with a limited capacity might shed queued requests, or let them time out.

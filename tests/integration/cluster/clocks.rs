@@ -3,7 +3,7 @@
 use kvsim::simulator::{Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Level};
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{Backend, KeyAction, KeyChange, KeyRequest};
+use kvsim_sim::api::{KeyAction, KeyChange, KeyRequest};
 
 use super::workload::assert_sound;
 use super::{at, clear_unknown_to, cluster_of, fill, small};

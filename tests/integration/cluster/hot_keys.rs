@@ -6,7 +6,7 @@ use kvsim::{Cluster, Level};
 use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Duration, Key, Version};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest};
+use kvsim_sim::api::{Fault, FaultInjection, KeyAction, KeyChange, KeyRequest};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;

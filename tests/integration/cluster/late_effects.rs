@@ -90,7 +90,7 @@ fn late_write_replaces_no_newer_one() {
 
 #[test]
 fn prompt_keeps_the_last_indeterminate_commits() {
-    let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
+    let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None };
     prompt.cluster.pause("node1").unwrap();
 
     for name in ["t20".to_owned()].into_iter().chain((2..=17).map(|number| format!("t{number}"))) {
@@ -129,8 +129,7 @@ fn at_stages(commands: &str, fault: Fault, stride: usize, follow: impl Fn(&mut P
     let mut followed = 0;
     for events in (0..).step_by(stride) {
         println!("{commands}: {fault:?} after {events} events");
-        let mut prompt =
-            Prompt { cluster: cluster_of(3, small(1)), planned: None, early_answer: None };
+        let mut prompt = Prompt { cluster: cluster_of(3, small(1)), planned: None };
         prompt.run("mput ann 100 bob 100 --consistency all").unwrap();
         prompt.planned = Some((events, fault));
         let result = prompt.run(commands);
@@ -157,7 +156,6 @@ struct Prompt {
     cluster: Cluster,
     /// The fault, and the number of events before it. It stays if the write ends first.
     planned: Option<(u64, Fault)>,
-    early_answer: Option<Result<OpReport, Error>>,
 }
 
 impl Prompt {
@@ -245,30 +243,24 @@ impl Prompt {
 impl CommandBackend for Prompt {}
 
 impl Backend for Prompt {
-    type Pending = <Cluster as Backend>::Pending;
-
-    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
         let (events, fault) = match self.planned {
             Some(planned) if request.action.is_write() => planned,
-            _ => return self.cluster.start(request),
+            _ => return self.cluster.call(request),
         };
         if (events, fault) == (0, Fault::PausedCoordinator) {
             // The first stage: the request waits for its coordinator.
             self.inject(fault);
-            return self.cluster.start(request);
+            return self.cluster.call(request);
         }
 
-        let pending = self.cluster.start(request)?;
+        let id = self.cluster.start(request)?;
         self.cluster.step_events(events.saturating_sub(1));
-        self.early_answer = self.cluster.clients().poll(pending);
-        if self.early_answer.is_none() {
-            self.inject(fault);
+        if let Some(reply) = self.cluster.clients().poll(id) {
+            return reply;
         }
-        Ok(pending)
-    }
-
-    fn wait_for(&mut self, pending: Self::Pending) -> Result<OpReport, Error> {
-        self.early_answer.take().unwrap_or_else(|| self.cluster.wait_for(pending))
+        self.inject(fault);
+        self.cluster.wait_for(id)
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

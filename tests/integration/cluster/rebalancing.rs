@@ -4,7 +4,7 @@
 use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Level};
 use kvsim_core::types::{CacheMode, Duration, KeyChange};
-use kvsim_sim::api::{Backend, KeyAction, KeyRequest};
+use kvsim_sim::api::{KeyAction, KeyRequest};
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::assert_sound;

@@ -13,9 +13,7 @@ pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
 impl CommandBackend for MapBackend {}
 
 impl Backend for MapBackend {
-    type Pending = OpReport;
-
-    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
         if request.options.ttl.is_some() {
             return Err(Error::Unsupported {
                 what: "a TTL",
@@ -40,10 +38,6 @@ impl Backend for MapBackend {
                 });
             }
         })
-    }
-
-    fn wait_for(&mut self, reply: OpReport) -> Result<OpReport, Error> {
-        Ok(reply)
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

@@ -7,14 +7,8 @@ use super::*;
 struct BatchSizes(Vec<usize>);
 
 impl Backend for BatchSizes {
-    type Pending = ();
-
-    fn start(&mut self, _: KeyRequest) -> Result<(), Error> {
+    fn call(&mut self, _: KeyRequest) -> Result<OpReport, Error> {
         panic!("a put was sent outside a batch")
-    }
-
-    fn wait_for(&mut self, (): ()) -> Result<OpReport, Error> {
-        panic!("no put was started")
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
