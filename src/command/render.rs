@@ -37,7 +37,7 @@ pub use writer::{TextStyle, TextWriter};
 
 /// The clock that measured the durations in a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum TimeBase {
+pub enum TimeBase {
     /// The simulation's clock.
     Virtual,
     /// This machine's clock, for nodes that run in real time.

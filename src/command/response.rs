@@ -288,11 +288,11 @@ pub enum Response {
     /// `help`
     #[serde(skip)]
     Help(HelpSubject),
+    /// `help` on kvsim's live nodes, which also names the commands that only the simulator has.
+    #[serde(skip)]
+    HelpOnNodes(HelpSubject),
     /// `exit`: the session ends.
     Exit,
-    /// Any response from nodes that run in real time. Its durations are wall-clock time.
-    #[serde(skip)]
-    Live(Box<Response>),
 }
 
 named_enum! {
@@ -468,7 +468,6 @@ impl Response {
             }
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Benchmarked { succeeded, .. } => *succeeded,
-            Response::Live(response) => response.ok(),
             _ => true,
         }
     }
@@ -477,7 +476,6 @@ impl Response {
     pub(crate) fn dumped_lines(&self) -> Option<&[u8]> {
         match self {
             Response::Dumped { lines, .. } => lines.as_deref(),
-            Response::Live(response) => response.dumped_lines(),
             _ => None,
         }
     }
@@ -505,7 +503,6 @@ impl Response {
             Response::Keys { notes, .. }
             | Response::Count { notes, .. }
             | Response::Saved { notes, .. } => notes,
-            Response::Live(response) => response.notes(),
             _ => &[],
         }
     }

@@ -56,10 +56,6 @@ pub(super) fn run(
     }
 
     match result {
-        // `Live` marks the durations of a response as wall-clock time. A verdict stays unwrapped,
-        // because the script driver matches on it.
-        Ok(response @ Response::Judged { .. }) => Ok(response),
-        Ok(response) => Ok(Response::Live(Box::new(response))),
         // An unsupported command says so, even after Ctrl-C.
         Err(error) if matches!(error.cluster_error(), Some(Error::Unsupported { .. })) => {
             Err(error)
@@ -83,7 +79,7 @@ pub(super) fn run(
                 detail: format!(": {}", error.diagnostic().message),
             })
         }
-        Err(error) => Err(error),
+        other => other,
     }
 }
 
@@ -145,7 +141,7 @@ fn run_plain(
 }
 
 pub(super) fn clients_ended(report: ClientsReport) -> Report {
-    let response = Response::Live(Box::new(command::clients_ended(report, &Hints::PROMPT)));
+    let response = command::clients_ended(report, &Hints::PROMPT);
     Report::Ended("clients", Box::new(Ok(response)))
 }
 

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
-use crate::command::render::{TextStyle, TextWriter, json, text, tip};
+use crate::command::render::{TextStyle, TextWriter, TimeBase, json, text, tip};
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
 
 /// The value of `--format`.
@@ -28,6 +28,8 @@ pub enum OutputFormat {
 /// stream gets errors and remarks, such as the banner and tips.
 pub struct Printer {
     pub(super) format: OutputFormat,
+    /// The clock of the cluster whose responses are printed.
+    pub(super) time_base: TimeBase,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
     /// The pending responses, while [buffering](Printer::start_buffering).
@@ -59,6 +61,7 @@ impl Printer {
         let style = TextStyle::default();
         Printer {
             format,
+            time_base: TimeBase::Virtual,
             answers,
             answer_style: style,
             buffer: None,
@@ -117,8 +120,8 @@ impl Printer {
         }
 
         let bytes = match self.format {
-            OutputFormat::Text => text::render(response, self.style()),
-            OutputFormat::Json => json::render(command, response),
+            OutputFormat::Text => text::render_with(response, self.style(), self.time_base),
+            OutputFormat::Json => json::render(command, response, self.time_base),
         };
         self.write_answer(&bytes)?;
 
@@ -187,7 +190,8 @@ impl Printer {
 
     /// Prints a response to the notes stream, as text even if the format is JSON.
     pub(super) fn answer_as_note(&mut self, response: &Response) {
-        self.write_note(&text::render(response, with_current_width(self.note_style)));
+        let style = with_current_width(self.note_style);
+        self.write_note(&text::render_with(response, style, self.time_base));
     }
 
     /// Prints an error to the notes stream.
@@ -295,7 +299,9 @@ impl Printer {
 
     /// Prints the tip that goes with a response, unless one on its subject was printed before.
     pub(super) fn tip(&mut self, response: &Response) {
-        if let Some(tip) = tip(response)
+        // The tips suggest commands that only a simulated cluster has.
+        if self.time_base == TimeBase::Virtual
+            && let Some(tip) = tip(response)
             && self.format == OutputFormat::Text
             && self.tips.insert(tip.subject)
         {

@@ -16,6 +16,7 @@ use super::session::Session;
 use super::spinner::Spinner;
 use super::{CtrlC, Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open};
 use crate::command::CommandError;
+use crate::command::render::TimeBase;
 use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
@@ -186,6 +187,7 @@ fn open_session(
     descriptors_for_connections(WANTED_DESCRIPTORS);
     let mut cluster = open()?;
     cluster.set_interrupt(output.interrupt.flag());
+    output.time_base = TimeBase::Wall;
 
     // External kvsim nodes have their own greeting.
     let is_operator = cluster.is_operator();

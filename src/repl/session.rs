@@ -242,7 +242,7 @@ impl Session {
         match (kind_of(cluster), about) {
             (RealCluster::Engine(_), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
             (RealCluster::Engine(_), _) => Response::Help(about),
-            (RealCluster::Nodes, _) => Response::Live(Box::new(Response::Help(about))),
+            (RealCluster::Nodes, _) => Response::HelpOnNodes(about),
         }
     }
 

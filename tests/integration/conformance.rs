@@ -8,8 +8,8 @@ mod map;
 mod output;
 
 use kvsim::Cluster;
-use kvsim::command::render::TextStyle;
 use kvsim::command::render::text::render as render_text;
+use kvsim::command::render::{TextStyle, TimeBase, json};
 use kvsim::command::split::statements;
 use kvsim::command::{CommandBackend, CommandError, execute, parse};
 use kvsim::simulator::{ErrorCode, ReadReport, RequestOptions};
@@ -359,8 +359,7 @@ fn simulated() -> Cluster {
 fn json(backend: &mut dyn CommandBackend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| {}).unwrap();
-    serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response))
-        .unwrap()
+    serde_json::from_slice(&json::render(parsed.spec.name, &response, TimeBase::Virtual)).unwrap()
 }
 
 /// Executes one command, and returns its text.

@@ -25,6 +25,7 @@ pub(crate) fn json_verdict(events: &[Json]) -> Json {
     serde_json::from_slice(&render::json::render(
         "check",
         &Response::Judged { verdict, notes: Vec::new() },
+        render::TimeBase::Virtual,
     ))
     .unwrap()
 }

@@ -51,12 +51,12 @@ struct Line<'a, T> {
     line: Option<u64>,
 }
 
-/// Returns the line for a command's response.
-pub fn render(command: &str, response: &Response) -> Vec<u8> {
+/// Returns the line for a command's response, whose durations are in `base`.
+pub fn render(command: &str, response: &Response, base: TimeBase) -> Vec<u8> {
     line(&Line {
         command: Some(command),
         ok: response.ok(),
-        fields: fields(response, TimeBase::Virtual),
+        fields: fields(response, base),
         line: None,
     })
 }
@@ -124,7 +124,6 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
-        Response::Live(response) => fields(response, TimeBase::Wall),
         Response::Admin(result) => admin_result(result, base),
         Response::Planned(plan) => ring_plan(plan),
         Response::Explained { operation, key, put, explanation, failure, .. } => {
@@ -203,7 +202,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::History(lines) => json!({ "lines": list(lines, |(_, line)| derived(line)) }),
         Response::Findings(findings) => findings::json(findings),
         Response::Demonstrated(lines) => json!({ "lines": lines }),
-        Response::Help(subject) => help(*subject),
+        Response::Help(subject) | Response::HelpOnNodes(subject) => help(*subject),
         // No wildcard: a new variant that serde skips must get an arm of its own.
         Response::Where { .. }
         | Response::Count { .. }

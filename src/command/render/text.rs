@@ -34,9 +34,15 @@ use crate::command::{escape, help};
 /// because a script may print a million of them.
 const LINE_BYTES: usize = 160;
 
-/// Returns the text of a response.
+/// Returns the text of a simulated cluster's response.
 pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
+    render_with(response, style, TimeBase::Virtual)
+}
+
+/// Returns the text of a response whose durations are in `base`.
+pub fn render_with(response: &Response, style: TextStyle, base: TimeBase) -> Vec<u8> {
     let mut out = TextWriter::new(style);
+    out.base = base;
     write_response(&mut out, response);
     out.into_bytes()
 }
@@ -58,10 +64,6 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         return no_nodes(out);
     }
     match response {
-        Response::Live(response) => {
-            out.base = TimeBase::Wall;
-            return write_response(out, response);
-        }
         Response::Admin(result) => administered(out, result),
         Response::Store(response) => super::findings::text(out, &super::store::findings(response)),
         Response::Show(stats) => show::cluster(out, stats),
@@ -160,6 +162,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::Dumped { size, .. } => dumped(out, *size),
         Response::Help(subject) => help_text(out, *subject),
+        Response::HelpOnNodes(subject) => help_on_nodes(out, *subject),
         Response::Balance(report) => balance::text(out, report),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
@@ -559,12 +562,12 @@ fn help_text(out: &mut TextWriter, subject: HelpSubject) {
     for line in help::text(subject, out.style.width) {
         out.line(&line);
     }
-    // On kvsim's live nodes, add the commands that only the simulator has. The help for other
-    // engines is not wrapped in `Response::Live`, so it does not get these lines.
-    if out.base == TimeBase::Wall {
-        for line in help::simulated_only(subject, out.style.width) {
-            out.line(&line);
-        }
+}
+
+fn help_on_nodes(out: &mut TextWriter, subject: HelpSubject) {
+    help_text(out, subject);
+    for line in help::simulated_only(subject, out.style.width) {
+        out.line(&line);
     }
 }
 

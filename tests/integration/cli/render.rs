@@ -3,9 +3,9 @@
 
 use kvsim::command::Response;
 use kvsim::command::grammar::{HelpSubject, SPECS};
-use kvsim::command::render::TextStyle;
 use kvsim::command::render::json::render as render_json;
-use kvsim::command::render::text::render as render_text;
+use kvsim::command::render::text::{render as render_text, render_with};
+use kvsim::command::render::{TextStyle, TimeBase};
 use kvsim::command::response::{KeyResult, LoadReport, PutResponse, StoreResponse};
 use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement,
@@ -274,8 +274,17 @@ fn fault(fault: Fault, is_on: bool) -> FaultReport {
     }
 }
 
-/// Every answer there is, with the name of its command.
-fn answers() -> Vec<(&'static str, Response)> {
+/// Every answer there is, with the name of its command and its clock.
+fn answers() -> Vec<(&'static str, Response, TimeBase)> {
+    let simulated = simulated_answers().into_iter();
+    let live = live_answers().into_iter();
+    simulated
+        .map(|(name, answer)| (name, answer, TimeBase::Virtual))
+        .chain(live.map(|(name, answer)| (name, answer, TimeBase::Wall)))
+        .collect()
+}
+
+fn simulated_answers() -> Vec<(&'static str, Response)> {
     let no_nodes = || Error::NoNodes.diagnostic().hint("add one with `addnode node1`");
     let hostile = b"\x1b[2J\xff\nx";
     vec![
@@ -491,9 +500,6 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("help", Response::Help(HelpSubject::find("put").unwrap_or(HelpSubject::Everything))),
         ("exit", Response::Exit),
     ]
-    .into_iter()
-    .chain(live_answers())
-    .collect()
 }
 
 /// The answers that differ where the nodes are processes of their own.
@@ -506,7 +512,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
         took: Duration::from_micros(12_345).into(),
     };
-    let answers = vec![
+    vec![
         ("put", Response::Put(put(b"apple"))),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: false }),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: true }),
@@ -547,14 +553,16 @@ fn live_answers() -> Vec<(&'static str, Response)> {
                 ..Default::default()
             }]),
         ),
-        ("help", Response::Help(HelpSubject::find("kill").unwrap_or(HelpSubject::Everything))),
-    ];
-    answers.into_iter().map(|(name, answer)| (name, Response::Live(Box::new(answer)))).collect()
+        (
+            "help",
+            Response::HelpOnNodes(HelpSubject::find("kill").unwrap_or(HelpSubject::Everything)),
+        ),
+    ]
 }
 
-fn shown(render: impl Fn(&'static str, &Response) -> Vec<u8>) -> String {
-    let parts = answers().into_iter().map(|(command, response)| {
-        let bytes = render(command, &response);
+fn shown(render: impl Fn(&'static str, &Response, TimeBase) -> Vec<u8>) -> String {
+    let parts = answers().into_iter().map(|(command, response, base)| {
+        let bytes = render(command, &response, base);
         format!("--- {command}\n{}", lossless(&bytes))
     });
     parts.collect()
@@ -573,12 +581,12 @@ fn lossless(bytes: &[u8]) -> String {
 
 #[test]
 fn text_in_a_pipe() {
-    insta::assert_snapshot!(shown(|_, response| render_text(response, PIPE)));
+    insta::assert_snapshot!(shown(|_, response, base| render_with(response, PIPE, base)));
 }
 
 #[test]
 fn text_on_a_terminal() {
-    insta::assert_snapshot!(shown(|_, response| render_text(response, TERMINAL)));
+    insta::assert_snapshot!(shown(|_, response, base| render_with(response, TERMINAL, base)));
 }
 
 #[test]
@@ -591,22 +599,24 @@ fn colour_is_added_around_lines_only() {
     let colour = TextStyle { color: true, ..TERMINAL };
     let put = render_text(&Response::Put(written(b"apple", b"1")), colour);
     insta::assert_snapshot!(lossless(&put));
-    for (command, response) in answers() {
-        let coloured = anstream::adapter::strip_bytes(&render_text(&response, colour)).into_vec();
+    for (command, response, base) in answers() {
+        let coloured =
+            anstream::adapter::strip_bytes(&render_with(&response, colour, base)).into_vec();
         // Clearing the screen is the one answer that is an escape sequence.
         if !matches!(response, Response::ClearScreen) {
-            assert_eq!(coloured, render_text(&response, TERMINAL), "{command}");
+            assert_eq!(coloured, render_with(&response, TERMINAL, base), "{command}");
         }
     }
 }
 
 #[test]
 fn unsafe_characters_are_escaped() {
-    for (command, response) in answers() {
+    for (command, response, base) in answers() {
         if matches!(response, Response::ClearScreen) {
             continue;
         }
-        for bytes in [render_text(&response, TERMINAL), render_json(command, &response)] {
+        for bytes in [render_with(&response, TERMINAL, base), render_json(command, &response, base)]
+        {
             let text = String::from_utf8(bytes).expect("text");
             let unsafe_char = text.chars().find(|c| *c != '\n' && is_unsafe(*c));
             assert_eq!(unsafe_char, None, "{command}");
@@ -646,8 +656,8 @@ fn nodes_fit_40_columns() {
 fn output_fits_narrow_terminal() {
     let look = TextStyle { width: 50, ..TERMINAL };
     let wide = |name: &str| matches!(name, "put" | "get" | "keys" | "events" | "history");
-    for (name, response) in answers().into_iter().filter(|(name, _)| !wide(name)) {
-        let text = String::from_utf8(render_text(&response, look)).expect("text");
+    for (name, response, base) in answers().into_iter().filter(|(name, ..)| !wide(name)) {
+        let text = String::from_utf8(render_with(&response, look, base)).expect("text");
         for line in text.lines() {
             assert!(line.chars().count() <= 50, "{name}: {line}");
         }
@@ -660,8 +670,8 @@ fn output_fits_narrow_terminal() {
 
 #[test]
 fn json_lines_start_with_command_and_ok() {
-    for (command, response) in answers() {
-        let line = String::from_utf8(render_json(command, &response)).expect("text");
+    for (command, response, base) in answers() {
+        let line = String::from_utf8(render_json(command, &response, base)).expect("text");
         assert_eq!(line.matches('\n').count(), 1, "{line}");
         assert!(
             line.starts_with(&format!("{{\"command\":\"{command}\",\"ok\":{}", response.ok())),
@@ -708,7 +718,8 @@ fn totals_of_huge_counts_saturate() {
         let text = String::from_utf8(render_text(&response, PIPE)).expect("text");
         assert!(text.contains(&total), "{text}");
 
-        let json = String::from_utf8(render_json(command, &response)).expect("text");
+        let json =
+            String::from_utf8(render_json(command, &response, TimeBase::Virtual)).expect("text");
         assert!(json.contains(&u64::MAX.to_string()), "{json}");
     }
 }
