@@ -43,6 +43,7 @@ mod save;
 mod script;
 mod session;
 mod side_thread;
+mod signal;
 mod simulation;
 mod snapshot;
 mod spinner;
@@ -283,7 +284,7 @@ impl Repl {
     ) -> Result<SessionStatus, ReplError> {
         let script = Script::from_source(&options.input, options.trusts_scripts)?;
         if handles_ctrl_c {
-            self.console.interrupt.install(script.waker.clone());
+            signal::install(&self.console.interrupt, script.waker.clone());
         }
         let mut batch = Batch::new(options.bail);
         let result = script::run(self, script, &mut batch);
@@ -457,15 +458,6 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
     let mut repl = open::simulated(options, output, has_page)?;
     let status = repl.run_script(options, handles_ctrl_c);
     repl.end(status)
-}
-
-/// Checks that a number is between 1 and `most`.
-fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(), Error> {
-    if (1..=most).contains(&given) {
-        Ok(())
-    } else {
-        Err(Error::Setting { setting, given, least: 1, most })
-    }
 }
 
 /// Returns true if standard input and output are a terminal, so that the user can be asked.

@@ -1,6 +1,8 @@
-//! Special file names in commands: `-`, `~/NAME` and `file:NAME`.
+//! File names in commands and errors, including the special `-`, `~/NAME` and `file:NAME`.
 
 use std::path::{self, Path, PathBuf};
+
+use super::escape;
 
 /// Returns true for `-`: standard input for `load` and `kvsim run`, and standard output for `dump`.
 /// Other commands refuse it.
@@ -27,6 +29,11 @@ pub(crate) fn expand_home(name: &str) -> String {
 /// Returns the file that a value such as `file:~/times.txt` names, if it names one.
 pub(crate) fn named_by(value: &str) -> Option<PathBuf> {
     value.strip_prefix(FILE_PREFIX).map(|name| expand_home(name).into())
+}
+
+/// Returns a path as errors show it: escaped, and truncated if it is long.
+pub(crate) fn file_name(path: &Path) -> String {
+    escape::abbreviated(path.as_os_str().as_encoded_bytes())
 }
 
 /// The prefix of a value that names a file: `latency file:PATH`.

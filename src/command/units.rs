@@ -5,6 +5,7 @@
 //! Each parser returns `None` for invalid input.
 
 use kvsim_core::types::{Duration, MAX_VNODES, Time};
+use kvsim_sim::api::Error;
 
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not
 /// overflow.
@@ -219,6 +220,15 @@ fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     }
     let rest = u64::try_from(parts / scale).ok()?;
     whole.parse::<u64>().ok()?.checked_mul(factor)?.checked_add(rest)
+}
+
+/// Checks that a number is between 1 and `most`.
+pub(crate) fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(), Error> {
+    if (1..=most).contains(&given) {
+        Ok(())
+    } else {
+        Err(Error::Setting { setting, given, least: 1, most })
+    }
 }
 
 /// The most rings that `balance` compares. The largest ring takes seconds to build.

@@ -5,9 +5,10 @@
 
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
-use super::{CtrlC, OutputFormat, Printer, check_range, interrupt};
+use super::{CtrlC, OutputFormat, Printer, interrupt};
 use crate::benchmark::{self, Format, Settings};
 use crate::command::render::TextStyle;
+use crate::command::units::check_range;
 use crate::command::{CommandError, Response};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.

@@ -16,11 +16,12 @@ use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
 use super::progress::{Progress, Report};
-use super::{check_range, verdict};
+use super::verdict;
 use crate::command::Hints;
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };
+use crate::command::units::check_range;
 use crate::command::{self, Command, CommandBackend, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 

@@ -23,8 +23,9 @@ pub(super) use self::player::Lesson;
 pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
 use kvsim_sim::api::Error;
 
-use super::check_range;
-use super::lines::{file_name, unreadable};
+use super::lines::unreadable;
+use crate::command::paths::file_name;
+use crate::command::units::check_range;
 use crate::command::wrap::widest;
 use crate::command::{CommandError, FileAccess, Response, files};
 

@@ -7,8 +7,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, thread};
 
 use crate::command::error::lines_are;
+use crate::command::paths::file_name;
 use crate::command::split::MAX_LINE;
-use crate::command::{CommandError, FileAccess, escape, files};
+use crate::command::{CommandError, FileAccess, files};
 
 /// The source of a session's lines.
 #[derive(Clone, Debug, Default)]
@@ -110,11 +111,6 @@ impl Script {
         };
         Ok(Script { name, access, input: without_byte_order_mark(input), waker: None })
     }
-}
-
-/// Returns a path as errors show it: escaped, and truncated if it is long.
-pub fn file_name(path: &Path) -> String {
-    escape::abbreviated(path.as_os_str().as_encoded_bytes())
 }
 
 /// Returns E402 for a script that cannot be read after `done` lines.

@@ -9,7 +9,6 @@ use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
-use super::save::SaveTarget;
 use super::session::Session;
 use super::simulation::{DataDir, START_FRESH, Simulation, stored_settings};
 use super::spinner::Spinner;
@@ -29,9 +28,7 @@ pub fn simulated(
 ) -> Result<Repl, ReplError> {
     let directory = options.directory.as_deref();
     // Validate `--save` up front, because failing at exit would lose the recording.
-    let target =
-        options.save.as_ref().map(|path| SaveTarget::from_flag(path, directory)).transpose()?;
-
+    let target = options.save_target()?;
     let is_recording = has_page || target.is_some();
 
     let spinner = Spinner::start("opening");
@@ -43,7 +40,7 @@ pub fn simulated(
         None => None,
     };
     let (simulation, mut report) =
-        Simulation::open(options, data_dir, is_recording, output.interrupt.clone())?;
+        Simulation::open(&options.simulation(), data_dir, is_recording, output.interrupt.clone())?;
     drop(spinner);
 
     let cluster = simulation.cluster();

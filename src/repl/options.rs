@@ -6,7 +6,10 @@ use kvsim_sim::api::SettingName;
 use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
-use super::{LineSource, OutputFormat, Printer, is_on_terminal};
+use super::save::SaveTarget;
+use super::simulation::SimulationOptions;
+use super::{LineSource, OutputFormat, Printer, editor, is_on_terminal};
+use crate::command::CommandError;
 
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
@@ -50,5 +53,18 @@ impl SessionOptions {
 
     pub(super) fn printer(&self) -> Printer {
         Printer::standard(self.format, self.is_interactive())
+    }
+
+    /// Checks the file of `--save`, if there is one.
+    pub(super) fn save_target(&self) -> Result<Option<SaveTarget>, CommandError> {
+        let Some(path) = &self.save else { return Ok(None) };
+        SaveTarget::from_flag(path, self.directory.as_deref(), editor::confirm).map(Some)
+    }
+
+    /// Returns the options that concern a simulated cluster.
+    pub(super) fn simulation(&self) -> SimulationOptions {
+        let SessionOptions { config, test_options, replicas, vnodes, nodes, set_by_flags, .. } =
+            self.clone();
+        SimulationOptions { config, test_options, replicas, vnodes, nodes, set_by_flags }
     }
 }

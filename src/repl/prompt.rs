@@ -17,7 +17,7 @@ use rustyline::error::ReadlineError;
 use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, typed_in};
 use super::input::LostStep;
-use super::{Flow, Printer, Repl, ReplError, SessionStatus};
+use super::{Flow, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::CommandResult;
 
 /// The note on a line that the editor cannot decode.
@@ -26,7 +26,7 @@ const NOT_UTF8: &str =
 
 /// Runs lines until `exit`, Ctrl-D or a hangup. Failed commands do not affect the exit status.
 pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
-    repl.console.interrupt.install(None);
+    signal::install(&repl.console.interrupt, None);
     let editor =
         LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };

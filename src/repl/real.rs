@@ -10,11 +10,10 @@ use kvsim_sim::api::ErrorCode;
 
 use super::engine::EngineRun;
 use super::lines::Script;
-use super::save::SaveTarget;
 use super::script::{self, Batch};
 use super::session::Session;
 use super::spinner::Spinner;
-use super::{CtrlC, Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open};
+use super::{Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open, signal};
 use crate::command::CommandError;
 use crate::command::render::TimeBase;
 use crate::engine::live::{NodeAddr, UndecidedPeers};
@@ -82,7 +81,7 @@ fn compare_engines(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     // One handler serves all sessions, because a process can install only one.
-    let interrupt = CtrlC::listen();
+    let interrupt = signal::listen();
     let mut status = SessionStatus::Done;
     let mut runs = Vec::new();
     let mut left_out = Vec::new();
@@ -178,7 +177,8 @@ fn open_session(
     mut output: Printer,
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
 ) -> Result<Repl, ReplError> {
-    let target = options.save.as_ref().map(|path| SaveTarget::from_flag(path, None)).transpose()?;
+    let options = &SessionOptions { directory: None, ..options.clone() };
+    let target = options.save_target()?;
     if let Some(target) = &target {
         target.check_for_engine()?;
     }
@@ -205,7 +205,7 @@ fn open_session(
     output.greet(&opening, &notes, suggestions);
 
     let session = Session::Real { cluster: Box::new(cluster), last_faulted: None };
-    Ok(Repl::new(session, output, target, &SessionOptions { directory: None, ..options.clone() }))
+    Ok(Repl::new(session, output, target, options))
 }
 
 fn suggestions(cluster: &EngineCluster) -> String {

@@ -8,11 +8,14 @@ use std::path::Path;
 use kvsim_sim::cluster::Cluster;
 
 use super::console::Console;
-use super::editor::LineEditor;
+use super::editor::{self, LineEditor};
 use super::lessons::{self, Chapter, Lesson, read_chapters};
-use super::lines::{Script, file_name};
+use super::lines::Script;
 use super::save::{SaveTarget, SessionExport, not_written};
-use super::{LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open};
+use super::{
+    LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open, signal,
+};
+use crate::command::paths::file_name;
 use crate::command::{CommandError, Response};
 use crate::page::svg;
 
@@ -37,7 +40,7 @@ pub(crate) fn demo(
 
     let mut console =
         Console::new(Printer::standard(OutputFormat::Text, true), &SessionOptions::default());
-    console.interrupt.install(None);
+    signal::install(&console.interrupt, None);
     // All questions share one editor, because its buffer may already hold the next answer.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
     match lessons::play_demo(chapters, only, options.config.seed, editor.as_mut(), &mut console) {
@@ -100,7 +103,7 @@ fn grade(
     }
 
     let script = Script::open(answer, options.trusts_scripts)?;
-    console.interrupt.install(None);
+    signal::install(&console.interrupt, None);
     // Standard output has only the verdict. The errors of the answer's commands still go to
     // standard error.
     console.set_output(Printer::standard(options.format, false));
@@ -114,7 +117,7 @@ fn grade(
 /// Saves the run of a campaign's seed, for `cargo simulate --save`. `record` runs the seed and
 /// returns its cluster. The confirmation goes to standard error.
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
-    let target = SaveTarget::from_flag(path, None)?;
+    let target = SaveTarget::from_flag(path, None, editor::confirm)?;
     let cluster = record().ok_or_else(|| {
         not_written(path, "the seed's cluster does not start", "run it without `--save`")
     })?;
@@ -140,7 +143,7 @@ fn save_chapters(
     path: &Path,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    let target = SaveTarget::from_flag(path, None)?;
+    let target = SaveTarget::from_flag(path, None, editor::confirm)?;
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
     let (export, warnings) = lessons::export(chapters, options.config.seed, &mut console)?;
     for warning in warnings {

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::history::{self, HistoryFormat, RecordedHistory};
 
-use super::lines::file_name;
-use super::{editor, verdict};
+use super::verdict;
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
+use crate::command::paths::file_name;
 use crate::command::{CommandError, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
 
@@ -81,10 +81,14 @@ impl SaveTarget {
         Ok(SaveTarget { path: path.to_owned(), format, may_replace: exists })
     }
 
-    /// Checks the program's `--save`, before the run. Asks on a terminal if the file exists.
-    pub fn from_flag(path: &Path, data_dir: Option<&Path>) -> Result<SaveTarget, CommandError> {
+    /// Checks the program's `--save`, before the run. Asks `confirm` if the file exists.
+    pub fn from_flag(
+        path: &Path,
+        data_dir: Option<&Path>,
+        confirm: fn(&str) -> bool,
+    ) -> Result<SaveTarget, CommandError> {
         check_outside(path, data_dir)?;
-        SaveTarget::new(path, REMOVE_IT, editor::confirm)
+        SaveTarget::new(path, REMOVE_IT, confirm)
     }
 
     /// Refuses the formats that only a simulated session has.
@@ -148,12 +152,15 @@ impl SaveTarget {
     }
 
     /// Like [`SaveTarget::from_flag`], for a benchmark curve.
-    pub fn for_findings(path: &Path) -> Result<SaveTarget, CommandError> {
+    pub fn for_findings(
+        path: &Path,
+        confirm: fn(&str) -> bool,
+    ) -> Result<SaveTarget, CommandError> {
         if !matches!(FileFormat::from_path(path), Some(FileFormat::Page | FileFormat::Picture)) {
             let endings = "use the extension .html (a page) or .svg (a picture)";
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
-        SaveTarget::from_flag(path, None)
+        SaveTarget::from_flag(path, None, confirm)
     }
 
     /// Saves a session atomically. If only the final directory fsync fails, the new file remains.

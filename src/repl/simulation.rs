@@ -32,18 +32,18 @@ use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
-use kvsim_sim::api::{Error, OpenReport};
-use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim_sim::api::{Error, OpenReport, SettingName};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
 use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
 use self::player::Player;
 use self::replay::{ReplayError, replay};
+use super::CtrlC;
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
-use super::{CtrlC, SessionOptions};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
@@ -70,11 +70,24 @@ pub struct Simulation {
     pub title: String,
 }
 
+/// The settings that a simulation starts with.
+#[derive(Default)]
+pub struct SimulationOptions {
+    pub config: ClusterConfig,
+    pub test_options: TestOptions,
+    /// `--replicas`, `--vnodes` and `--nodes`, if they were given.
+    pub replicas: Option<u8>,
+    pub vnodes: Option<u16>,
+    pub nodes: Option<usize>,
+    /// The settings that override those of the data directory.
+    pub set_by_flags: Vec<SettingName>,
+}
+
 impl Simulation {
     /// Opens a cluster in a directory or in memory. If `is_recording`, the cluster records as it
     /// runs, so that `save` needs no replay.
     pub fn open(
-        options: &SessionOptions,
+        options: &SimulationOptions,
         directory: Option<DataDir>,
         is_recording: bool,
         interrupt: CtrlC,

@@ -7,7 +7,7 @@ use std::path::Path;
 use kvsim_sim::api::balance::{BalanceOptions, BalanceReport};
 
 use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, interrupt};
+use super::{OutputFormat, Printer, ReplError, SessionStatus, editor, interrupt, signal};
 use crate::benchmark::{Curve, Settings};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::{CommandError, Response};
@@ -33,8 +33,8 @@ pub(crate) fn run_curve(
         curve.name(),
         CapacityFlags::from_config(&settings.cluster)
     );
-    let target = save.map(SaveTarget::for_findings).transpose()?;
-    let interrupt = CtrlC::listen();
+    let target = save.map(|path| SaveTarget::for_findings(path, editor::confirm)).transpose()?;
+    let interrupt = signal::listen();
     let mut output = Printer::standard(format, false);
     let findings = match curve.measure(settings, &interrupt.flag()) {
         Ok(findings) => findings,

@@ -33,8 +33,8 @@ use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::input::{Input, parse_line};
 use crate::repl::session::Session;
-use crate::repl::simulation::Simulation;
-use crate::repl::{Flow, Printer, SessionOptions, interrupt};
+use crate::repl::simulation::{Simulation, SimulationOptions};
+use crate::repl::{Flow, Printer, interrupt};
 
 /// A lesson in progress.
 pub struct Lesson {
@@ -84,7 +84,7 @@ impl Course {
         let first = chapters::first_on_cluster(&chapters, chapter);
         let config = chapters[first].config(self.seed);
         let options =
-            SessionOptions { nodes: Some(config.nodes), config, ..SessionOptions::default() };
+            SimulationOptions { nodes: Some(config.nodes), config, ..SimulationOptions::default() };
         let (mut simulation, _) =
             Simulation::open(&options, None, self.records, console.interrupt.clone())?;
         simulation.title.clone_from(&chapters[first].title);

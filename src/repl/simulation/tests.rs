@@ -4,7 +4,6 @@ use std::fs;
 use std::io::BufRead;
 
 use kvsim_core::types::Time;
-use kvsim_sim::cluster::TestOptions;
 
 use super::*;
 use crate::command::grammar::SPECS;
@@ -29,8 +28,12 @@ impl World {
         // Small segments make the nodes compact their WALs.
         let test_options = TestOptions { segment_bytes: 16 << 10, ..TestOptions::default() };
         let config = ClusterConfig { vnodes: 16, ..ClusterConfig::default() };
-        let options =
-            SessionOptions { config, test_options, nodes: Some(4), ..SessionOptions::default() };
+        let options = SimulationOptions {
+            config,
+            test_options,
+            nodes: Some(4),
+            ..SimulationOptions::default()
+        };
         World {
             simulation: Simulation::open(&options, directory, false, CtrlC::default()).unwrap().0,
             ended: Vec::new(),
