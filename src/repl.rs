@@ -58,7 +58,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-use kvsim_sim::api::{Error, Servers};
+use kvsim_sim::api::Error;
 
 use self::complete::KnownNames;
 use self::console::Console;
@@ -70,7 +70,7 @@ pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
-use self::progress::NoProgress;
+use self::progress::{NoProgress, Report};
 pub(crate) use self::real::{remove_prefix, run_client, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
@@ -88,7 +88,7 @@ use crate::command::{Command, CommandError, ParsedCommand, Response};
 /// The state that lasts from one line to the next.
 struct Repl {
     console: Console,
-    session: Session,
+    session: Box<dyn Session>,
     /// The open lesson. It has its own session, and takes all commands until it is left.
     lesson: Option<Lesson>,
     /// The numbers of the built-in lessons that were solved in this session.
@@ -162,7 +162,7 @@ impl Repl {
 
         let outcome = match &mut self.lesson {
             Some(lesson) => lesson.run(input, driver, &mut self.console)?,
-            None => self.console.run(&mut self.session, input, driver)?,
+            None => self.console.run(&mut *self.session, input, driver)?,
         };
         if outcome.may_need_transaction_warning() {
             self.note_if_spoiled();
@@ -248,7 +248,7 @@ impl Repl {
     }
 
     fn new(
-        session: Session,
+        session: Box<dyn Session>,
         output: Printer,
         save_at_end: Option<SaveTarget>,
         options: &SessionOptions,
@@ -293,8 +293,8 @@ impl Repl {
 
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
-        if let Session::Real { cluster, .. } = &mut self.session {
-            let report = cluster.stop_clients().map(engine::clients_ended);
+        if let Ok(servers) = self.session.backend().servers() {
+            let report = servers.stop_clients().map(Report::clients_ended);
             // Ignore an error, because standard output may be a closed pipe.
             let _ = self.console.report(report, &mut Batch::default());
         }
@@ -357,16 +357,19 @@ impl Repl {
     }
 
     /// Returns the session that takes the next command.
-    fn current(&mut self) -> &mut Session {
+    fn current(&mut self) -> &mut dyn Session {
         match &mut self.lesson {
-            Some(lesson) => &mut lesson.session,
-            None => &mut self.session,
+            Some(lesson) => &mut lesson.simulation,
+            None => &mut *self.session,
         }
     }
 
     /// Returns the names that TAB can complete.
     fn names(&mut self) -> KnownNames {
-        KnownNames { nodes: self.current().node_names(), keys: self.console.used_keys.words() }
+        KnownNames {
+            nodes: self.current().backend().node_names(),
+            keys: self.console.used_keys.words(),
+        }
     }
 
     /// Plays a chapter up to its first question or exercise.
@@ -409,7 +412,7 @@ impl Repl {
         let Some(name) = transactions.current().map(str::to_owned) else { return };
 
         let may_undo =
-            matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
+            self.current().simulation().is_some_and(|simulation| simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
         let remedy = if may_abort && may_undo {
             "`abort` it, or undo that step with `back`"

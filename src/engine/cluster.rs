@@ -32,7 +32,7 @@ use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
     AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Diagnostic, Error,
     ErrorCode, FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport,
-    OpenTransactions, Role, ServerChangeReport, ServerReport,
+    OpenTransactions, Role, ServerChangeReport, ServerReport, Servers,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
@@ -710,15 +710,6 @@ impl EngineCluster {
     /// Returns the report of the clients, if they have ended since the previous call.
     pub(crate) fn take_clients(&mut self) -> Option<ClientsReport> {
         self.clients.take_if(|clients| clients.has_ended()).map(BackgroundClients::finish)
-    }
-
-    /// Waits until the clients have ended, and returns their report. Ctrl-C ends them early.
-    pub(crate) fn finish_clients(&mut self) -> Option<ClientsReport> {
-        let clients = self.clients.take()?;
-        while !clients.has_ended() && !self.retry.is_interrupted() {
-            self.retry.pause();
-        }
-        Some(clients.finish())
     }
 
     /// Runs each workload on scratch keys, outside the history, then deletes the keys.

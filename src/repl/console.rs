@@ -73,7 +73,7 @@ impl Console {
     /// cannot be written.
     pub fn run(
         &mut self,
-        session: &mut Session,
+        session: &mut dyn Session,
         mut input: Input,
         driver: &mut dyn Driver,
     ) -> io::Result<StatementOutcome> {
@@ -162,7 +162,7 @@ impl Console {
     /// Handles the commands that concern the console, and passes all others to the session.
     fn execute(
         &mut self,
-        session: &mut Session,
+        session: &mut dyn Session,
         input: Input,
         driver: &mut dyn Driver,
     ) -> CommandResult {
@@ -211,7 +211,7 @@ impl Console {
 
     fn save(
         &mut self,
-        session: &mut Session,
+        session: &mut dyn Session,
         mut path: PathBuf,
         confirmed: bool,
         driver: &mut dyn Driver,
@@ -292,7 +292,7 @@ impl StatementOutcome {
 
 /// Asks before a destructive command, if there is a person to ask. Returns false if the answer is
 /// no.
-fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
+fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
     let Some(editor) = driver.editor() else { return true };
     let Ok(parsed) = &mut input.parsed else { return true };
     let question = match session.question_before(&parsed.command) {

@@ -1,4 +1,4 @@
-//! The part of a session that only a real engine needs. [`command::execute()`] runs its commands.
+//! A session on a real cluster. [`command::execute()`] runs its commands.
 //!
 //! This module also reports background events, reserves a guest's quota, and runs `check` and
 //! `benchmark`.
@@ -13,28 +13,122 @@ use std::collections::BTreeSet;
 
 pub(super) use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
+use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
+use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
+use super::save::SaveTarget;
+use super::session::{Session, SessionKind, roles};
 use super::verdict;
-use crate::command::Hints;
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };
 use crate::command::units::check_range;
-use crate::command::{self, Command, CommandBackend, CommandError, Effect, Milestone, Response};
+use crate::command::{
+    self, Command, CommandBackend, CommandError, CommandResult, Effect, Hints, Milestone,
+    ParsedCommand, RealCluster, Response,
+};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
-impl CommandBackend for EngineCluster {}
+/// A session on real processes: kvsim's own nodes, or another engine such as etcd.
+pub struct RealSession {
+    cluster: EngineCluster,
+    /// The node that the [role](roles) `@last` names.
+    last_faulted: Option<String>,
+}
+
+impl RealSession {
+    pub fn new(cluster: EngineCluster) -> RealSession {
+        RealSession { cluster, last_faulted: None }
+    }
+}
+
+impl Session for RealSession {
+    fn kind(&self) -> SessionKind {
+        if self.cluster.is_operator() {
+            SessionKind::Operator
+        } else if self.cluster.is_guest() {
+            SessionKind::Guest
+        } else {
+            SessionKind::Local
+        }
+    }
+
+    fn backend(&mut self) -> &mut dyn CommandBackend {
+        &mut self.cluster
+    }
+
+    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError> {
+        roles::resolve(command, &mut self.cluster, self.last_faulted.as_deref())?;
+        if let Some(name) = roles::faulted_node(command) {
+            self.last_faulted = Some(name);
+        }
+        Ok(())
+    }
+
+    fn execute(
+        &mut self,
+        typed: Typed,
+        parsed: ParsedCommand,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
+        let error = match run(&mut self.cluster, parsed.spec, parsed.command.clone(), progress) {
+            Ok(response) => return Ok(response),
+            Err(error) if self.cluster.is_operator() => RealCluster::Nodes.refusal(&parsed, error),
+            Err(error) => RealCluster::Engine(self.cluster.kind.name()).refusal(&parsed, error),
+        };
+        if let Some(step) = LostStep::from_command(&parsed.command, &typed.text, &error) {
+            step.spoil(self.cluster.open_transactions()?);
+        }
+        Err(error)
+    }
+
+    fn take_reports(&mut self) -> Vec<Report> {
+        let mut reports = Vec::new();
+        if let Some(nodes) = self.cluster.own_nodes() {
+            reports.extend(nodes.take_notes().into_iter().map(Report::Note));
+        }
+        reports.extend(self.cluster.take_clients().map(Report::clients_ended));
+        reports
+    }
+
+    fn keys_to_clear(&mut self) -> Result<u64, Error> {
+        self.cluster.check_not_guest()?;
+        Ok(self.cluster.key_count()?.found)
+    }
+
+    fn save(&mut self, target: &SaveTarget, _: &mut dyn Progress) -> CommandResult {
+        if self.cluster.is_operator() {
+            return Err(unsupported("a recording").into());
+        }
+        target.write_history(&self.cluster.history(), &self.cluster.title())
+    }
+
+    fn close(self: Box<Self>) -> Result<Option<String>, CommandError> {
+        let prefix = self.cluster.prefix.clone();
+        let removed = self.cluster.close()?;
+        if removed == 0 {
+            return Ok(None);
+        }
+        Ok(Some(removed_keys(removed, &prefix)))
+    }
+}
+
+impl CommandBackend for EngineCluster {
+    fn node_names(&self) -> Vec<String> {
+        self.addresses().into_iter().map(|(name, _)| name).collect()
+    }
+}
 
 /// Executes a command on a real engine. If Ctrl-C has interrupted it, its error usually becomes
 /// [`CommandError::Stopped`] or [`CommandError::StoppedPartway`].
-pub(super) fn run(
+fn run(
     cluster: &mut EngineCluster,
     spec: &Spec,
     command: Command,
     progress: &mut dyn Progress,
-) -> Result<Response, CommandError> {
+) -> CommandResult {
     // A guest may not clear the data. Refuse now, or `clear --data` would first ask for `--yes`.
     if let Command::Operator(OperatorCommand::ClearData { .. }) = command {
         cluster.check_not_guest()?;
@@ -95,7 +189,7 @@ fn run_plain(
     cluster: &mut EngineCluster,
     command: Command,
     progress: &mut dyn Progress,
-) -> Result<Response, CommandError> {
+) -> CommandResult {
     // A guest needs a permit for the space that `fill` or `load` will use. Inside a transaction it
     // needs none, because these commands are refused there.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
@@ -141,24 +235,16 @@ fn run_plain(
     }
 }
 
-pub(super) fn clients_ended(report: ClientsReport) -> Report {
-    let response = command::clients_ended(report, &Hints::PROMPT);
-    Report::Ended("clients", Box::new(Ok(response)))
-}
-
 fn report_clients(
     report: Option<ClientsReport>,
     progress: &mut dyn Progress,
 ) -> std::io::Result<()> {
     let Some(report) = report else { return Ok(()) };
-    progress.report(clients_ended(report))
+    progress.report(Report::clients_ended(report))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
-fn check(
-    cluster: &mut EngineCluster,
-    progress: &mut dyn Progress,
-) -> Result<Response, CommandError> {
+fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> CommandResult {
     report_clients(cluster.finish_clients(), progress)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
     let mut show = |waited, limit| progress.show(Milestone::Advanced(waited, limit));
@@ -178,7 +264,7 @@ fn check(
     Ok(verdict::judge(&cluster.history(), unread))
 }
 
-fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, CommandError> {
+fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> CommandResult {
     if let Some(ops) = ops {
         check_range(
             "the number of operations",

@@ -48,7 +48,7 @@ pub fn simulated(
     if let Some(path) = directory
         && let Some((flag, actual)) = contradiction(options, cluster)
     {
-        simulation.close()?;
+        Box::new(simulation).close()?;
         let path = escape::path(path);
         return Err(ReplError::Members(format!("`{flag}` contradicts {path}, which has {actual}")));
     }
@@ -66,7 +66,7 @@ pub fn simulated(
         output.greet(&[opening(cluster, &report, directory)], &report.notes, None);
     }
 
-    Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
+    Ok(Repl::new(Box::new(simulation), output, target, options))
 }
 
 /// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead,

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use crate::command::{CommandResult, Milestone};
+use kvsim_sim::api::ClientsReport;
+
+use crate::command::{self, CommandResult, Hints, Milestone};
 
 /// Receives progress updates from a running command.
 pub trait Progress {
@@ -20,6 +22,13 @@ pub enum Report {
     /// The result of background work started by the named command: clients, a ring change or a
     /// request.
     Ended(&'static str, Box<CommandResult>),
+}
+
+impl Report {
+    /// Returns the report of a real cluster's background clients.
+    pub fn clients_ended(report: ClientsReport) -> Report {
+        Report::Ended("clients", Box::new(Ok(command::clients_ended(report, &Hints::PROMPT))))
+    }
 }
 
 /// Ignores all progress.

@@ -8,10 +8,9 @@ use std::env;
 
 use kvsim_sim::api::ErrorCode;
 
-use super::engine::EngineRun;
+use super::engine::{EngineRun, RealSession};
 use super::lines::Script;
 use super::script::{self, Batch};
-use super::session::Session;
 use super::spinner::Spinner;
 use super::{Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open, signal};
 use crate::command::CommandError;
@@ -30,7 +29,8 @@ pub(crate) fn run_client(
         let _spinner = Spinner::start("waiting for the nodes");
         Ok(EngineCluster::connect_as_operator(peers, UndecidedPeers::Join, settings)?)
     };
-    open_session(options, options.printer(), form_cluster)?.run(options)
+    let (repl, _) = open_session(options, options.printer(), form_cluster)?;
+    repl.run(options)
 }
 
 /// Runs a session on an external cluster.
@@ -39,7 +39,8 @@ pub(crate) fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    open_session(options, options.printer(), || connect(url, settings))?.run(options)
+    let (repl, _) = open_session(options, options.printer(), || connect(url, settings))?;
+    repl.run(options)
 }
 
 /// Removes the keys that an earlier session left on an external cluster.
@@ -68,7 +69,8 @@ pub(crate) fn run_engines(
 ) -> Result<SessionStatus, ReplError> {
     let options = &SessionOptions { directory: None, ..options.clone() };
     if let [engine] = engines {
-        return start(*engine, settings, options, options.printer())?.run(options);
+        let (repl, _) = start(*engine, settings, options, options.printer())?;
+        return repl.run(options);
     }
     compare_engines(engines, settings, options)
 }
@@ -91,8 +93,8 @@ fn compare_engines(
         output.interrupt = interrupt.clone();
         output.heading(name)?;
 
-        let mut repl = match start(*engine, settings, options, output) {
-            Ok(repl) => repl,
+        let (mut repl, version) = match start(*engine, settings, options, output) {
+            Ok(started) => started,
             Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
                 options.printer().failure(None, &error.into(), None);
@@ -109,10 +111,6 @@ fn compare_engines(
 
         let mut batch = Batch::new(options.bail);
         let result = run_and_check(&mut repl, options, &mut batch);
-        let version = match &repl.session {
-            Session::Real { cluster, .. } => cluster.version.clone(),
-            Session::Simulated(_) => env!("CARGO_PKG_VERSION").to_owned(),
-        };
         if let Some(verdict) = batch.last_verdict.take() {
             runs.push(EngineRun { engine: name, version, verdict });
         }
@@ -158,25 +156,31 @@ fn run_and_check(
 }
 
 /// Starts a cluster of `engine`, or a simulated one for `None`, and opens a session on it.
+/// Also returns the version of the engine.
 fn start(
     engine: Option<EngineKind>,
     settings: &EngineSettings,
     options: &SessionOptions,
     output: Printer,
-) -> Result<Repl, ReplError> {
-    let Some(kind) = engine else { return open::simulated(options, output, false) };
+) -> Result<(Repl, String), ReplError> {
+    let Some(kind) = engine else {
+        let has_page = false;
+        let repl = open::simulated(options, output, has_page)?;
+        return Ok((repl, env!("CARGO_PKG_VERSION").to_owned()));
+    };
     open_session(options, output, || {
         options.printer().notice(&format!("Starting {}...", kind.name()));
         Ok(EngineCluster::start(kind, settings)?)
     })
 }
 
-/// Opens a session on the cluster that `open` returns, and prints its first lines.
+/// Opens a session on the cluster that `open` returns, and prints its first lines. Also returns
+/// the version of the engine.
 fn open_session(
     options: &SessionOptions,
     mut output: Printer,
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
-) -> Result<Repl, ReplError> {
+) -> Result<(Repl, String), ReplError> {
     let options = &SessionOptions { directory: None, ..options.clone() };
     let target = options.save_target()?;
     if let Some(target) = &target {
@@ -204,8 +208,8 @@ fn open_session(
     let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
     output.greet(&opening, &notes, suggestions);
 
-    let session = Session::Real { cluster: Box::new(cluster), last_faulted: None };
-    Ok(Repl::new(session, output, target, options))
+    let version = cluster.version.clone();
+    Ok((Repl::new(Box::new(RealSession::new(cluster)), output, target, options), version))
 }
 
 fn suggestions(cluster: &EngineCluster) -> String {

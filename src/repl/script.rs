@@ -12,8 +12,8 @@ use kvsim_sim::history::Verdict;
 use super::driver::Driver;
 use super::editor::LineEditor;
 use super::lines::{Script, unreadable};
-use super::session::Session;
-use super::{Flow, Printer, Repl, SessionStatus, engine, lessons, save};
+use super::progress::Report;
+use super::{Flow, Printer, Repl, SessionStatus, lessons, save};
 use crate::command::grammar::SessionCommand;
 use crate::command::script_header::{self, ScriptHeader};
 use crate::command::{
@@ -57,8 +57,8 @@ impl Batch {
             Err(error) => return Err(error),
             Ok(Flow::Interrupted) => return Ok(SessionStatus::Interrupted),
             Ok(_) => {
-                if let Session::Real { cluster, .. } = &mut repl.session {
-                    let report = cluster.finish_clients().map(engine::clients_ended);
+                if let Ok(servers) = repl.session.backend().servers() {
+                    let report = servers.finish_clients().map(Report::clients_ended);
                     // Ignore a write error, because standard output may have been closed.
                     let _ = repl.console.report(report, &mut self);
                 }

@@ -1,11 +1,9 @@
 //! A session executes commands and returns their results. It never prints or prompts.
 
-mod roles;
+pub mod roles;
 
-use kvsim_sim::api::backend::unsupported;
-use kvsim_sim::api::{Backend, Error, OpenTransactions};
+use kvsim_sim::api::{Error, OpenTransactions};
 
-use super::engine;
 use super::input::{Input, LostStep, Refusal, Typed};
 use super::progress::{Progress, Report};
 use super::save::SaveTarget;
@@ -15,28 +13,69 @@ use crate::command::grammar::{
 };
 use crate::command::numbers::counted;
 use crate::command::{
-    Command, CommandError, CommandResult, RealCluster, Response, UsageError, escape,
+    Command, CommandBackend, CommandError, CommandResult, ParsedCommand, Response, UsageError,
+    escape,
 };
-use crate::engine::EngineCluster;
 
-/// The cluster that commands run on.
-pub enum Session {
-    Simulated(Box<Simulation>),
-    /// Real processes: kvsim's own nodes, or another engine such as etcd.
-    Real {
-        cluster: Box<EngineCluster>,
-        /// The node that the [role](roles) `@last` names.
-        last_faulted: Option<String>,
-    },
+/// A cluster that runs the statements of one user.
+///
+/// Drivers call `run` and the other methods of `dyn Session`, which hold the rules that are the same
+/// for every cluster.
+pub trait Session {
+    fn kind(&self) -> SessionKind;
+
+    /// Returns the cluster for inspection. Do not change a simulated one: its journal would miss the
+    /// change.
+    fn backend(&mut self) -> &mut dyn CommandBackend;
+
+    /// Returns the simulation, or `None` on a real cluster.
+    fn simulation(&mut self) -> Option<&mut Simulation> {
+        None
+    }
+
+    /// Replaces the [roles] in a command that is about to run with the names of nodes.
+    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError>;
+
+    /// Executes a command that has passed all checks.
+    fn execute(
+        &mut self,
+        typed: Typed,
+        parsed: ParsedCommand,
+        progress: &mut dyn Progress,
+    ) -> CommandResult;
+
+    /// Takes the notes, and the results of background work, that have not been shown yet.
+    fn take_reports(&mut self) -> Vec<Report>;
+
+    /// Returns the number of keys that `clear --data` would delete, or the reason why it may not.
+    fn keys_to_clear(&mut self) -> Result<u64, Error>;
+
+    /// Writes the session to a file, in the format of `target`.
+    fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult;
+
+    /// Closes the cluster. Returns a closing message, if there is one.
+    fn close(self: Box<Self>) -> Result<Option<String>, CommandError>;
 }
 
-impl Session {
+/// The relation of a session to its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SessionKind {
+    Simulated,
+    /// kvsim has started the real nodes, and may break them.
+    Local,
+    /// The user has started kvsim nodes, and administers them.
+    Operator,
+    /// The cluster is an external etcd, Valkey or Redis.
+    Guest,
+}
+
+impl dyn Session + '_ {
     /// Runs a statement. A refused statement does not run: it returns its error, and
     /// [spoils](super::input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| {
             self.check_not_ambiguous(&parsed.command, text)?;
-            roles::resolve(&mut parsed.command, self)
+            self.resolve_roles(&mut parsed.command)
         });
         let Input { typed, parsed } = input;
         let parsed = match parsed {
@@ -50,19 +89,7 @@ impl Session {
         if let Command::Session(SessionCommand::Help { about }) = parsed.command {
             return self.answer(typed, None, Ok(self.help(about)));
         }
-
-        match self {
-            Session::Simulated(simulation) => simulation.run(typed, parsed, progress),
-            Session::Real { cluster, .. } => {
-                let result = engine::run(cluster, parsed.spec, parsed.command.clone(), progress);
-                let result = result.map_err(|error| kind_of(cluster).refusal(&parsed, error));
-                let step = match &result {
-                    Ok(_) => None,
-                    Err(error) => LostStep::from_command(&parsed.command, &typed.text, error),
-                };
-                self.answer(typed, step, result)
-            }
-        }
+        self.execute(typed, parsed, progress)
     }
 
     /// Records a statement whose `result` is already known, and returns the result. If the
@@ -83,27 +110,10 @@ impl Session {
 
     /// Spoils the affected transaction when a driver fails to deliver input.
     pub fn lose_input(&mut self, step: LostStep) {
-        if let Session::Simulated(simulation) = self {
+        if let Some(simulation) = self.simulation() {
             simulation.add_answered(step.text().to_owned().into(), Some(step), None);
         } else if let Some(transactions) = self.transactions() {
             step.spoil(transactions);
-        }
-    }
-
-    /// Takes the background events that occurred during the last command.
-    pub fn take_reports(&mut self) -> Vec<Report> {
-        match self {
-            Session::Simulated(simulation) => simulation.take_reports(),
-            Session::Real { cluster, .. } => {
-                let mut reports = Vec::new();
-                if let Some(nodes) = cluster.own_nodes() {
-                    reports.extend(nodes.take_notes().into_iter().map(Report::Note));
-                }
-                if let Some(clients) = cluster.take_clients() {
-                    reports.push(engine::clients_ended(clients));
-                }
-                reports
-            }
         }
     }
 
@@ -115,13 +125,7 @@ impl Session {
             Command::Operator(OperatorCommand::ClearData { confirmed: false })
                 if !is_in_transaction =>
             {
-                let keys = match self {
-                    Session::Simulated(simulation) => simulation.cluster().inspect().count(),
-                    Session::Real { cluster, .. } => {
-                        cluster.check_not_guest()?;
-                        cluster.key_count()?.found
-                    }
-                };
+                let keys = self.keys_to_clear()?;
                 Some(format!("Delete all data ({}) from every node?", counted(keys, "key")))
             }
             Command::Session(SessionCommand::Reset { confirmed: false })
@@ -147,66 +151,16 @@ impl Session {
 
     /// Returns false on external kvsim nodes, where nothing is recorded.
     pub fn can_save(&self) -> bool {
-        match self {
-            Session::Simulated(_) => true,
-            Session::Real { cluster, .. } => !cluster.is_operator(),
-        }
-    }
-
-    pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
-        match self {
-            Session::Simulated(simulation) => simulation.save(target, progress),
-            Session::Real { cluster, .. } if cluster.is_operator() => {
-                Err(unsupported("a recording").into())
-            }
-            Session::Real { cluster, .. } => {
-                target.write_history(&cluster.history(), &cluster.title())
-            }
-        }
-    }
-
-    /// Closes the cluster. Returns a closing message, if there is one.
-    pub fn close(self) -> Result<Option<String>, CommandError> {
-        match self {
-            Session::Simulated(simulation) => simulation.close(),
-            Session::Real { cluster, .. } => {
-                let prefix = cluster.prefix.clone();
-                let removed = cluster.close()?;
-                if removed == 0 {
-                    return Ok(None);
-                }
-                Ok(Some(engine::removed_keys(removed, &prefix)))
-            }
-        }
-    }
-
-    pub fn simulation(&mut self) -> Option<&mut Simulation> {
-        if let Session::Simulated(simulation) = self { Some(simulation) } else { None }
+        self.kind() != SessionKind::Operator
     }
 
     /// Returns true if the data outlives the session.
-    pub fn keeps_data(&self) -> bool {
-        match self {
-            Session::Simulated(simulation) => simulation.data_dir().is_some(),
-            Session::Real { .. } => true,
-        }
-    }
-
-    /// Returns the names of the nodes.
-    pub fn node_names(&self) -> Vec<String> {
-        match self {
-            Session::Simulated(simulation) => simulation.cluster().members(),
-            Session::Real { cluster, .. } => {
-                cluster.addresses().into_iter().map(|(name, _)| name).collect()
-            }
-        }
+    pub fn keeps_data(&mut self) -> bool {
+        self.simulation().is_none_or(|simulation| simulation.data_dir().is_some())
     }
 
     pub fn transactions(&mut self) -> Option<&mut OpenTransactions> {
-        match self {
-            Session::Simulated(simulation) => simulation.backend().open_transactions().ok(),
-            Session::Real { cluster, .. } => cluster.open_transactions().ok(),
-        }
+        self.backend().open_transactions().ok()
     }
 
     fn is_in_transaction(&mut self) -> bool {
@@ -238,17 +192,18 @@ impl Session {
     }
 
     fn help(&self, about: HelpSubject) -> Response {
-        let Session::Real { cluster, .. } = self else { return Response::Help(about) };
-        match (kind_of(cluster), about) {
-            (RealCluster::Engine(_), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
-            (RealCluster::Engine(_), _) => Response::Help(about),
-            (RealCluster::Nodes, _) => Response::HelpOnNodes(about),
+        match (self.kind(), about) {
+            (SessionKind::Operator, _) => Response::HelpOnNodes(about),
+            (SessionKind::Local | SessionKind::Guest, HelpSubject::Basics) => {
+                Response::Help(HelpSubject::Engine)
+            }
+            _ => Response::Help(about),
         }
     }
 
     /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the
     /// node.
-    fn check_not_ambiguous(&self, command: &Command, text: &str) -> Result<(), UsageError> {
+    fn check_not_ambiguous(&mut self, command: &Command, text: &str) -> Result<(), UsageError> {
         let Command::Data(DataCommand::Write { key, .. }) = command else {
             return Ok(());
         };
@@ -257,18 +212,11 @@ impl Session {
             return Ok(());
         }
 
-        if let Some(name) = self.node_names().into_iter().find(|name| name.as_bytes() == key) {
-            let is_guest = matches!(self, Session::Real { cluster, .. } if cluster.is_guest());
+        let names = self.backend().node_names();
+        if let Some(name) = names.into_iter().find(|name| name.as_bytes() == key) {
+            let is_guest = self.kind() == SessionKind::Guest;
             return Err(UsageError::NodeOrKey { name, is_guest });
         }
         Ok(())
-    }
-}
-
-fn kind_of(cluster: &EngineCluster) -> RealCluster {
-    if cluster.is_operator() {
-        RealCluster::Nodes
-    } else {
-        RealCluster::Engine(cluster.kind.name())
     }
 }

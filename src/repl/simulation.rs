@@ -5,7 +5,7 @@
 //! writes it as a [`script`], or replays it on a scratch cluster to get a *recording*: the events
 //! that the browser page plays back.
 //!
-//! [`Simulation::run`] turns each command into an [`Entry`]. The [`Player`] runs the entry on the
+//! [`Simulation::execute`] turns each command into an [`Entry`]. The [`Player`] runs the entry on the
 //! cluster, and the journal keeps it. The entry's [`Action`] tells a replay what to do, which is
 //! not always to run the command again. In those cases the entry keeps the original response.
 //!
@@ -44,11 +44,13 @@ use super::CtrlC;
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
+use super::session::{Session, SessionKind, roles};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
 use crate::command::{
-    Command, CommandError, CommandResult, Effect, ParsedCommand, Response, UsageError,
+    Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
+    UsageError,
 };
 use crate::page::svg;
 
@@ -140,11 +142,6 @@ impl Simulation {
         &self.player.cluster
     }
 
-    /// Returns the cluster for inspection. Do not change it: the journal would miss the change.
-    pub fn backend(&mut self) -> &mut Cluster {
-        &mut self.player.cluster
-    }
-
     pub fn data_dir(&self) -> Option<&Path> {
         self.directory.as_ref().map(|directory| &*directory.path)
     }
@@ -156,9 +153,33 @@ impl Simulation {
             _ => None,
         })
     }
+}
+
+impl Session for Simulation {
+    fn kind(&self) -> SessionKind {
+        SessionKind::Simulated
+    }
+
+    fn backend(&mut self) -> &mut dyn CommandBackend {
+        &mut self.player.cluster
+    }
+
+    fn simulation(&mut self) -> Option<&mut Simulation> {
+        Some(self)
+    }
+
+    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError> {
+        // The search may cover the whole journal, so it must not run for every command.
+        let last = if roles::names_last(command) {
+            self.commands().find_map(roles::faulted_node)
+        } else {
+            None
+        };
+        roles::resolve(command, &mut self.player.cluster, last.as_deref())
+    }
 
     /// Runs a command, and adds it to the journal.
-    pub fn run(
+    fn execute(
         &mut self,
         typed: Typed,
         parsed: ParsedCommand,
@@ -216,6 +237,41 @@ impl Simulation {
         result
     }
 
+    fn take_reports(&mut self) -> Vec<Report> {
+        mem::take(&mut self.player.reports)
+    }
+
+    fn keys_to_clear(&mut self) -> Result<u64, Error> {
+        Ok(self.cluster().inspect().count())
+    }
+
+    fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
+        self.stop_time();
+        if target.is_history() {
+            target.write_history(&self.cluster().inspect().history(), "a simulated cluster")
+        } else if target.is_script() {
+            target.write_script(script::write(self))
+        } else {
+            target.write(self.export(progress)?)
+        }
+    }
+
+    fn close(self: Box<Self>) -> Result<Option<String>, CommandError> {
+        let Some(directory) = self.directory else { return Ok(None) };
+        directory.check_usable()?;
+        let nodes = self.player.cluster.members().len();
+        let synced_logs = self.player.cluster.close()?;
+        let rest = if synced_logs < nodes {
+            let logs = plural(nodes - synced_logs, "log");
+            format!(", but {logs} could not be synced (down or stopped)")
+        } else {
+            String::new()
+        };
+        Ok(Some(format!("The data is saved in {}{rest}.", directory.name())))
+    }
+}
+
+impl Simulation {
     /// Executes a command on the present cluster, and adds it to the journal.
     fn apply(
         &mut self,
@@ -316,11 +372,6 @@ impl Simulation {
         });
     }
 
-    /// Takes the notes, and the results of background work, that have not been shown yet.
-    pub fn take_reports(&mut self) -> Vec<Report> {
-        mem::take(&mut self.player.reports)
-    }
-
     /// Advances virtual time. All calls up to the next command count as one `advance`.
     pub fn run_time(&mut self, duration: Duration) {
         let mut entry = match self.running_advance.take() {
@@ -372,17 +423,6 @@ impl Simulation {
     /// Returns the live recording.
     pub fn recording(&self) -> Recording {
         self.cluster().inspect().recording(&self.title)
-    }
-
-    pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
-        self.stop_time();
-        if target.is_history() {
-            target.write_history(&self.cluster().inspect().history(), "a simulated cluster")
-        } else if target.is_script() {
-            target.write_script(script::write(self))
-        } else {
-            target.write(self.export(progress)?)
-        }
     }
 
     /// Returns the session as a recording, a script and a picture. Without a live recording, this
@@ -441,21 +481,6 @@ impl Simulation {
             self.note(format!("a change is only {}% done ({}){rest}", change.percent, change.what));
         }
         Ok(result?)
-    }
-
-    /// Closes the data directory, and returns a closing message.
-    pub fn close(self) -> Result<Option<String>, CommandError> {
-        let Some(directory) = self.directory else { return Ok(None) };
-        directory.check_usable()?;
-        let nodes = self.player.cluster.members().len();
-        let synced_logs = self.player.cluster.close()?;
-        let rest = if synced_logs < nodes {
-            let logs = plural(nodes - synced_logs, "log");
-            format!(", but {logs} could not be synced (down or stopped)")
-        } else {
-            String::new()
-        };
-        Ok(Some(format!("The data is saved in {}{rest}.", directory.name())))
     }
 
     /// Starts again with a new cluster and an empty journal.

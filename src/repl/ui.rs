@@ -19,6 +19,7 @@ use super::input::LostStep;
 use super::lessons::{self, read_chapters};
 use super::progress::NoProgress;
 use super::script::{self, Batch};
+use super::session::Session;
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
 };

@@ -190,6 +190,14 @@ impl Servers for EngineCluster {
         Ok(options)
     }
 
+    fn finish_clients(&mut self) -> Option<ClientsReport> {
+        let clients = self.clients.take()?;
+        while !clients.has_ended() && !self.retry.is_interrupted() {
+            self.retry.pause();
+        }
+        Some(clients.finish())
+    }
+
     fn stop_clients(&mut self) -> Option<ClientsReport> {
         self.clients.take().map(BackgroundClients::finish)
     }

@@ -32,13 +32,12 @@ use crate::command::{
 use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::input::{Input, parse_line};
-use crate::repl::session::Session;
 use crate::repl::simulation::{Simulation, SimulationOptions};
 use crate::repl::{Flow, Printer, interrupt};
 
 /// A lesson in progress.
 pub struct Lesson {
-    pub session: Session,
+    pub simulation: Simulation,
     /// True once the user has left the lesson, or Ctrl-C has interrupted its scripted commands.
     pub is_over: bool,
     pub(super) course: Course,
@@ -91,9 +90,8 @@ impl Course {
         console.last_key = None;
 
         let baseline = Baseline::capture(simulation.cluster());
-        let session = Session::Simulated(Box::new(simulation));
         let mut lesson = Lesson {
-            session,
+            simulation,
             is_over: false,
             course: self,
             chapter,
@@ -141,7 +139,7 @@ impl Lesson {
             input.command(),
             Some(Command::Session(SessionCommand::Help { about: HelpSubject::Basics }))
         );
-        let outcome = console.run(&mut self.session, input, driver)?;
+        let outcome = console.run(&mut self.simulation, input, driver)?;
         // Show the statement's output now, because the lesson's next steps may take long.
         console.output.flush()?;
 
@@ -193,7 +191,7 @@ impl Lesson {
                 self.show_goals(console)?;
             }
             (Some(Step::Exercise(_)), LessonWord::Again) => {
-                self.simulation().return_to_checkpoint()?;
+                self.simulation.return_to_checkpoint()?;
                 self.say("The cluster is back at the start of the exercise.", console)?;
                 self.show_goals(console)?;
             }
@@ -204,7 +202,7 @@ impl Lesson {
             }
             (Some(Step::Exercise(exercise)), LessonWord::Solution) => {
                 // The solution was written for the cluster as it was when the exercise began.
-                self.simulation().return_to_checkpoint()?;
+                self.simulation.return_to_checkpoint()?;
                 self.play_solution(&exercise.solution, console)?;
                 self.check_exercise(console)?;
             }
@@ -229,8 +227,7 @@ impl Lesson {
     /// Returns the checklist of the current exercise, or an empty list if there is no exercise.
     pub fn goals(&self) -> Vec<GoalStatus> {
         let Some(exercise) = self.exercise() else { return Vec::new() };
-        let Session::Simulated(simulation) = &self.session else { return Vec::new() };
-        let status = |goal: &ExerciseGoal| goal.status(simulation.cluster(), &self.baseline);
+        let status = |goal: &ExerciseGoal| goal.status(self.simulation.cluster(), &self.baseline);
         exercise.goals.iter().map(status).collect()
     }
 
@@ -299,7 +296,7 @@ impl Lesson {
         if chapter == self.chapter + 1 && self.course.chapters[chapter].continues {
             // The chapter was written for the cluster as the previous one left it, without the
             // user's later commands.
-            self.simulation().return_to_checkpoint()?;
+            self.simulation.return_to_checkpoint()?;
             return self.play_chapter(chapter, console);
         }
 
@@ -321,7 +318,7 @@ impl Lesson {
         // The cluster's first chapter gives the recording its title, so only later ones need an
         // event for theirs.
         if *continues {
-            self.simulation().narrate(RecordedEvent::Chapter { text: title.clone() });
+            self.simulation.narrate(RecordedEvent::Chapter { text: title.clone() });
         }
         self.chapter = chapter;
         self.solved_exercises = 0;
@@ -338,7 +335,7 @@ impl Lesson {
         while let Some(step) = self.step().cloned() {
             // A goal that counts something counts only from the start of its exercise.
             if let Step::Exercise(_) = step {
-                self.baseline = Baseline::capture(self.simulation().cluster());
+                self.baseline = Baseline::capture(self.simulation.cluster());
             }
             self.show(&step, console)?;
 
@@ -359,7 +356,7 @@ impl Lesson {
         }
 
         // The user must not undo the lesson's own commands: the following steps depend on them.
-        self.simulation().set_checkpoint();
+        self.simulation.set_checkpoint();
         self.show_goals(console)?;
         self.show_commands(console)?;
         Ok(print(self.help(), console)?)
@@ -399,7 +396,7 @@ impl Lesson {
             if console.interrupt.is_set() {
                 return Err(self.stop());
             }
-            let outcome = console.run(&mut self.session, input, &mut teacher)?;
+            let outcome = console.run(&mut self.simulation, input, &mut teacher)?;
             if outcome.flow == Flow::Interrupted {
                 return Err(self.stop());
             }
@@ -426,11 +423,11 @@ impl Lesson {
         console: &mut Console,
     ) -> Result<(), CommandError> {
         // The following steps were written for the cluster as it was when the question was asked.
-        if self.simulation().return_to_checkpoint()? {
+        if self.simulation.return_to_checkpoint()? {
             self.say("Your commands were undone so that the lesson can continue.", console)?;
         }
         if let Some(choice) = choice {
-            self.simulation().narrate(RecordedEvent::Choice { choice });
+            self.simulation.narrate(RecordedEvent::Choice { choice });
         }
         for paragraph in chapters::verdict(question, choice).paragraphs() {
             print(&paragraph, console)?;
@@ -499,13 +496,6 @@ impl Lesson {
         Err(UsageError::NotHere { command: name, place, instead })
     }
 
-    pub(super) fn simulation(&mut self) -> &mut Simulation {
-        let Some(simulation) = self.session.simulation() else {
-            unreachable!("a lesson opens a simulated cluster")
-        };
-        simulation
-    }
-
     pub(super) fn step(&self) -> Option<&Step> {
         self.course.chapters[self.chapter].steps.get(self.step)
     }
@@ -564,20 +554,20 @@ impl Lesson {
 
     /// Records and prints a reply to the student.
     pub(super) fn say(&mut self, text: &str, console: &mut Console) -> io::Result<()> {
-        self.simulation().narrate(RecordedEvent::Feedback { text: text.to_owned() });
+        self.simulation.narrate(RecordedEvent::Feedback { text: text.to_owned() });
         print(text, console)
     }
 
     /// Records the end of the exercise, so that the page keeps its checklist.
     pub(super) fn record_solved(&mut self) {
         let goals = self.goals().into_iter().map(|goal| goal.text).collect();
-        self.simulation().narrate(RecordedEvent::Solved { goals });
+        self.simulation.narrate(RecordedEvent::Solved { goals });
     }
 
     /// Records and prints a step.
     fn show(&mut self, step: &Step, console: &mut Console) -> io::Result<()> {
         if let Some(event) = step.event() {
-            self.simulation().narrate(event);
+            self.simulation.narrate(event);
         }
         for paragraph in step.paragraphs() {
             // Only the choices of a question begin with a space.

@@ -62,12 +62,12 @@ pub fn export(
         let Some(next) = lesson.course.chapters.get(lesson.chapter + 1) else { break };
         // A recording covers all chapters on one cluster. Save it before the cluster is replaced.
         if !next.continues {
-            earlier_recordings.push(lesson.simulation().recording());
+            earlier_recordings.push(lesson.simulation.recording());
         }
         lesson.go_to_chapter(lesson.chapter + 1, console)?;
     }
 
-    let mut export = lesson.simulation().export(&mut NoProgress)?;
+    let mut export = lesson.simulation.export(&mut NoProgress)?;
     if !earlier_recordings.is_empty() {
         export.recordings.splice(..0, earlier_recordings);
         export.script = Err("each chapter has its own cluster, and a script has one");

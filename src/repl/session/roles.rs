@@ -8,20 +8,24 @@
 
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
-use super::Session;
 use crate::command::grammar::FaultCommand;
-use crate::command::{Command, CommandError, zone};
+use crate::command::{Command, CommandBackend, CommandError, zone};
 
 /// Replaces the roles in a command with names, and refuses a zone where it cannot be used.
-pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), CommandError> {
+/// `last` is the node that `@last` names.
+pub fn resolve(
+    command: &mut Command,
+    backend: &mut dyn CommandBackend,
+    last: Option<&str>,
+) -> Result<(), CommandError> {
     let accepts_zones = command.accepts_zones();
     for name in command.nodes_mut() {
         if name.starts_with('@') {
-            *name = resolve_role(name, session)?;
+            *name = resolve_role(name, backend, last)?;
         }
 
         if zone::named_by(name).is_some() {
-            if session.simulation().is_none() {
+            if backend.simulator().is_none() {
                 return Err(zone::unsupported().into());
             }
             if !accepts_zones {
@@ -29,25 +33,23 @@ pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Comma
                 return Err(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES).into());
             }
         } else if matches!(name.as_str(), "leader" | "primary" | "replica")
-            && !session.node_names().contains(name)
+            && !backend.node_names().contains(name)
         {
             // The user has probably left out the `@` of a role.
             let unknown = Error::UnknownNode { label: name.clone(), known: Vec::new() };
             return Err(unknown.diagnostic().hint(ROLES).into());
         }
     }
-
-    // Remember the node for `@last`. A simulated session looks it up in its journal instead.
-    if let Session::Real { last_faulted, .. } = session
-        && let Some(name) = faulted_node(command)
-    {
-        *last_faulted = Some(name);
-    }
     Ok(())
 }
 
+/// Returns true if a command names the role `@last`.
+pub fn names_last(command: &mut Command) -> bool {
+    command.nodes_mut().into_iter().any(|name| name == "@last")
+}
+
 /// Returns the node that a `kill`, `pause` or `partition` names first.
-fn faulted_node(command: &Command) -> Option<String> {
+pub fn faulted_node(command: &Command) -> Option<String> {
     match command {
         Command::Fault(FaultCommand::Kill { name, .. } | FaultCommand::Pause { name }) => {
             Some(name.clone())
@@ -60,20 +62,22 @@ fn faulted_node(command: &Command) -> Option<String> {
 }
 
 /// Returns the name of the node that has `role`.
-fn resolve_role(role: &str, session: &mut Session) -> Result<String, CommandError> {
+fn resolve_role(
+    role: &str,
+    backend: &mut dyn CommandBackend,
+    last: Option<&str>,
+) -> Result<String, CommandError> {
     if role == "@leader" {
-        return session.leader();
+        return leader(backend);
     }
 
     if role == "@last" {
-        if let Session::Real { cluster, .. } = session
-            && cluster.directory().is_none()
-        {
+        if backend.faults().is_err() {
             let hint = "name the node instead; `nodes` lists them";
             return Err(unresolved(role, ", because kvsim causes no faults here", hint));
         }
         let hint = "`@last` is the node of the last `kill`, `pause` or `partition`";
-        return session.last_faulted().ok_or_else(|| unresolved(role, "", hint));
+        return last.map(str::to_owned).ok_or_else(|| unresolved(role, "", hint));
     }
 
     let (index, key) = match role.split_once(':') {
@@ -81,7 +85,7 @@ fn resolve_role(role: &str, session: &mut Session) -> Result<String, CommandErro
         Some(("@replica", key)) => (1, key),
         _ => return Err(unresolved(role, "", ROLES)),
     };
-    let replicas = session.replicas(key.as_bytes())?;
+    let replicas = replicas(backend, key.as_bytes())?;
     replicas.into_iter().nth(index).ok_or_else(|| {
         unresolved(role, ", because the key has too few replicas", "`where KEY` lists its replicas")
     })
@@ -93,30 +97,7 @@ fn unresolved(role: &str, reason: &str, hint: &str) -> CommandError {
     CommandError::Session(Diagnostic::new(ErrorCode::UnknownNode, message).hint(hint))
 }
 
-impl Session {
-    fn last_faulted(&self) -> Option<String> {
-        match self {
-            Session::Simulated(simulation) => simulation.commands().find_map(faulted_node),
-            Session::Real { last_faulted, .. } => last_faulted.clone(),
-        }
-    }
-
-    fn leader(&mut self) -> Result<String, CommandError> {
-        match self {
-            Session::Simulated(simulation) => leader(simulation.backend()),
-            Session::Real { cluster, .. } => leader(&mut **cluster),
-        }
-    }
-
-    fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
-        match self {
-            Session::Simulated(simulation) => replicas(simulation.backend(), key),
-            Session::Real { cluster, .. } => replicas(&mut **cluster, key),
-        }
-    }
-}
-
-fn leader(backend: &mut impl Backend) -> Result<String, CommandError> {
+fn leader(backend: &mut dyn Backend) -> Result<String, CommandError> {
     // Prefer `servers`, which only a real store has. It does not wait for a node that is known to
     // be paused.
     if let Ok(servers) = backend.servers() {
@@ -128,7 +109,7 @@ fn leader(backend: &mut impl Backend) -> Result<String, CommandError> {
     })
 }
 
-fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error> {
+fn replicas(backend: &mut dyn Backend, key: &[u8]) -> Result<Vec<String>, Error> {
     match backend.inspection() {
         Ok(inspection) => Ok(inspection.placement(key)?.replicas),
         Err(_) => backend.servers()?.replicas(key),

@@ -41,7 +41,7 @@ impl World {
     }
 
     fn cluster(&mut self) -> &mut Cluster {
-        self.simulation.backend()
+        &mut self.simulation.player.cluster
     }
 
     fn outcome(&self, index: usize) -> journal::Outcome {
@@ -50,7 +50,8 @@ impl World {
 
     fn run(&mut self, line: &str) -> CommandResult {
         let input = parse_line(line.as_bytes()).next().unwrap();
-        let result = self.simulation.run(input.typed, input.parsed.ok().unwrap(), &mut NoProgress);
+        let result =
+            self.simulation.execute(input.typed, input.parsed.ok().unwrap(), &mut NoProgress);
         for report in self.simulation.take_reports() {
             if let Report::Ended(_, result) = report {
                 self.ended.push(*result);

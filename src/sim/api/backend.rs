@@ -181,6 +181,9 @@ pub trait Servers {
     /// Starts background clients, and returns their effective options.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
 
+    /// Waits until the clients have ended, and returns their report. Ctrl-C ends them early.
+    fn finish_clients(&mut self) -> Option<ClientsReport>;
+
     /// Stops the clients and returns their report, or `None` if there are none.
     fn stop_clients(&mut self) -> Option<ClientsReport>;
 }

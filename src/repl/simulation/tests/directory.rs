@@ -218,7 +218,7 @@ fn closing_message_counts_stopped_nodes() {
         let directory = tempdir().unwrap();
         let (mut world, _) = open(directory.path());
         world.run(line).unwrap();
-        let message = world.simulation.close().unwrap().unwrap();
+        let message = Box::new(world.simulation).close().unwrap().unwrap();
         assert_eq!(message.ends_with("down or stopped)."), has_stopped_node, "{message}");
     }
 }
