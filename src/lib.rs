@@ -65,6 +65,7 @@ mod page;
 #[doc(hidden)]
 pub mod repl;
 mod server;
+mod session;
 
 #[doc(inline)]
 pub use kvsim_core::{

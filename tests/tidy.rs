@@ -16,6 +16,7 @@ const LAYERS: &[&[&str]] = &[
     // kvsim
     &["cli"],
     &["repl"],
+    &["session"],
     &["benchmark"],
     &["server"],
     &["page"],

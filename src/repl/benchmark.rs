@@ -5,11 +5,12 @@
 
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
-use super::{CtrlC, OutputFormat, Printer, interrupt};
+use super::{OutputFormat, Printer};
 use crate::benchmark::{self, Format, Settings};
 use crate::command::render::TextStyle;
 use crate::command::units::check_range;
 use crate::command::{CommandError, Response};
+use crate::session::{CtrlC, interrupt};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
 ///

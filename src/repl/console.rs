@@ -11,11 +11,7 @@ use kvsim_core::types::{ErrorCode, Key};
 
 use super::complete::UsedKeys;
 use super::driver::Driver;
-use super::input::Input;
-use super::progress::{Progress, Report};
-use super::save::{self, SaveTarget};
-use super::session::Session;
-use super::{CtrlC, Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
+use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
 use crate::command::grammar::{
     BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand,
 };
@@ -24,6 +20,10 @@ use crate::command::{
     Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError,
     paths,
 };
+use crate::session::input::Input;
+use crate::session::progress::{Progress, Report};
+use crate::session::save::{self, SaveTarget};
+use crate::session::{CtrlC, Session};
 
 /// The user-facing side of the REPL, shared by the main session and lessons.
 pub struct Console {

@@ -17,8 +17,9 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
 use super::complete::{self, KnownNames};
-use super::{CtrlC, is_on_terminal};
+use super::is_on_terminal;
 use crate::command::{escape, files, split};
+use crate::session::CtrlC;
 
 pub const PROMPT: &str = "kvsim> ";
 /// The hint shown on continuation lines inside a quote.

@@ -9,12 +9,12 @@ use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
-use super::session::Session;
-use super::simulation::{DataDir, START_FRESH, Simulation, stored_settings};
 use super::spinner::Spinner;
 use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
+use crate::session::Session;
+use crate::session::simulation::{DataDir, START_FRESH, Simulation, stored_settings};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
 /// own.

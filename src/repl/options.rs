@@ -6,10 +6,10 @@ use kvsim_sim::api::SettingName;
 use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
-use super::save::SaveTarget;
-use super::simulation::SimulationOptions;
 use super::{LineSource, OutputFormat, Printer, editor, is_on_terminal};
 use crate::command::CommandError;
+use crate::session::save::SaveTarget;
+use crate::session::simulation::SimulationOptions;
 
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]

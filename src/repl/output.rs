@@ -8,11 +8,11 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::ProgressBar;
 
-use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, TimeBase, json, text, tip};
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
+use crate::session::CtrlC;
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -16,9 +16,9 @@ use rustyline::error::ReadlineError;
 
 use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, typed_in};
-use super::input::LostStep;
 use super::{Flow, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::CommandResult;
+use crate::session::input::LostStep;
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str =

@@ -8,16 +8,16 @@ use std::env;
 
 use kvsim_sim::api::ErrorCode;
 
-use super::engine::{EngineRun, RealSession};
 use super::lines::Script;
 use super::script::{self, Batch};
 use super::spinner::Spinner;
-use super::{Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open, signal};
+use super::{Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, open, signal};
 use crate::command::CommandError;
 use crate::command::render::TimeBase;
 use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
+use crate::session::real::{self, EngineRun, RealSession};
 
 /// Runs `kvsim client`: a session on the cluster of `peers`, which it forms if necessary.
 pub(crate) fn run_client(
@@ -51,7 +51,7 @@ pub(crate) fn remove_prefix(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let removed = connect(url, settings)?.remove_prefix(prefix)?;
-    options.printer().notice(&engine::removed_keys(removed, prefix));
+    options.printer().notice(&real::removed_keys(removed, prefix));
     Ok(SessionStatus::Done)
 }
 
@@ -125,7 +125,7 @@ fn compare_engines(
 
     let mut output = options.printer();
     output.heading("all")?;
-    output.answer("run", &engine::comparison(&runs, &left_out))?;
+    output.answer("run", &real::comparison(&runs, &left_out))?;
 
     let verdicts: Vec<_> = runs.iter().map(|run| run.verdict.is_linearizable()).collect();
     if verdicts.contains(&Some(false)) {
@@ -200,7 +200,7 @@ fn open_session(
             (vec![nodes.opening()?], nodes.take_notes(), NODE_SUGGESTIONS.to_owned())
         }
         _ => (
-            engine::opening(&mut cluster),
+            real::opening(&mut cluster),
             cluster.take_redirect_notice().into_iter().collect(),
             suggestions(&cluster),
         ),

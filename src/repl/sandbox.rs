@@ -11,13 +11,13 @@ use super::console::Console;
 use super::editor::{self, LineEditor};
 use super::lessons::{self, Chapter, Lesson, read_chapters};
 use super::lines::Script;
-use super::save::{SaveTarget, SessionExport, not_written};
 use super::{
     LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open, signal,
 };
 use crate::command::paths::file_name;
 use crate::command::{CommandError, Response};
 use crate::page::svg;
+use crate::session::save::{SaveTarget, SessionExport, not_written};
 
 /// Runs `kvsim demo`: shows or saves the chapters of the built-in tour, or those of the script
 /// file in `options`.

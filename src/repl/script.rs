@@ -12,13 +12,14 @@ use kvsim_sim::history::Verdict;
 use super::driver::Driver;
 use super::editor::LineEditor;
 use super::lines::{Script, unreadable};
-use super::progress::Report;
-use super::{Flow, Printer, Repl, SessionStatus, lessons, save};
+use super::{Flow, Printer, Repl, SessionStatus, lessons};
 use crate::command::grammar::SessionCommand;
 use crate::command::script_header::{self, ScriptHeader};
 use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
+use crate::session::progress::Report;
+use crate::session::save;
 
 /// The driver of the top-level script. It counts the failures that determine the exit code.
 #[derive(Default)]

@@ -8,8 +8,8 @@ use std::sync::mpsc::SyncSender;
 use std::{io, process};
 
 use super::SessionStatus;
-use super::interrupt::CtrlC;
 use super::lines::NextLines;
+use crate::session::CtrlC;
 
 /// Returns a new flag, and installs the signal handler that sets it.
 pub fn listen() -> CtrlC {

@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use super::side_thread::{SideThread, StopSignal};
 use crate::command::progress_bar;
+use crate::session::side_thread::{SideThread, StopSignal};
 
 /// A line on standard error with a task's name and elapsed seconds. It is cleared on drop.
 pub struct Spinner {

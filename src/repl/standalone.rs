@@ -6,11 +6,12 @@ use std::path::Path;
 
 use kvsim_sim::api::balance::{BalanceOptions, BalanceReport};
 
-use super::save::SaveTarget;
-use super::{OutputFormat, Printer, ReplError, SessionStatus, editor, interrupt, signal};
+use super::{OutputFormat, Printer, ReplError, SessionStatus, editor, signal};
 use crate::benchmark::{Curve, Settings};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::{CommandError, Response};
+use crate::session::interrupt;
+use crate::session::save::SaveTarget;
 
 /// Runs `kvsim balance`.
 pub(crate) fn run_balance(

@@ -15,11 +15,8 @@ use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
-use super::input::LostStep;
 use super::lessons::{self, read_chapters};
-use super::progress::NoProgress;
 use super::script::{self, Batch};
-use super::session::Session;
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
 };
@@ -28,6 +25,9 @@ use crate::command::{Command, CommandError, ParsedCommand, files};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
+use crate::session::Session;
+use crate::session::input::LostStep;
+use crate::session::progress::NoProgress;
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.

@@ -31,9 +31,10 @@ use crate::command::{
 };
 use crate::repl::console::{Console, StatementOutcome};
 use crate::repl::driver::{Driver, not_here};
-use crate::repl::input::{Input, parse_line};
-use crate::repl::simulation::{Simulation, SimulationOptions};
-use crate::repl::{Flow, Printer, interrupt};
+use crate::repl::{Flow, Printer};
+use crate::session::input::{Input, parse_line};
+use crate::session::interrupt;
+use crate::session::simulation::{Simulation, SimulationOptions};
 
 /// A lesson in progress.
 pub struct Lesson {

@@ -7,10 +7,10 @@ use crate::command::{CommandError, ParsedCommand, Response};
 use crate::repl::console::Console;
 use crate::repl::driver::{Driver, not_here};
 use crate::repl::editor::{LineEditor, NextChapter, next_chapter};
-use crate::repl::input::parse_line;
 use crate::repl::lines::{Script, unreadable};
-use crate::repl::progress::NoProgress;
-use crate::repl::save::SessionExport;
+use crate::session::input::parse_line;
+use crate::session::progress::NoProgress;
+use crate::session::save::SessionExport;
 
 /// Runs the demo, or just chapter `only`, counted from 1. With an `editor`, prompts between
 /// chapters.

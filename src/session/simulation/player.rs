@@ -32,9 +32,9 @@ use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::{
     self, Command, CommandError, CommandResult, Effect, Hints, ProgressFn, Response, UsageError,
 };
-use crate::repl::input::LostStep;
-use crate::repl::progress::Report;
-use crate::repl::{CtrlC, verdict};
+use crate::session::input::LostStep;
+use crate::session::progress::Report;
+use crate::session::{CtrlC, verdict};
 
 /// The state that a replay rebuilds.
 pub struct Player {

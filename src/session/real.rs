@@ -11,7 +11,7 @@ mod reports;
 
 use std::collections::BTreeSet;
 
-pub(super) use self::reports::{EngineRun, comparison, opening, removed_keys};
+pub use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
@@ -19,8 +19,7 @@ use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, L
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::SaveTarget;
-use super::session::{Session, SessionKind, roles};
-use super::verdict;
+use super::{Session, SessionKind, roles, verdict};
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use crate::command::files::{self, InputFile};
-use crate::repl::spool::{Spool, SpoolReader};
+use crate::session::spool::{Spool, SpoolReader};
 
 /// The input of all commands of a session. They share one [`Spool`], an append-only temporary file,
 /// to use only one file descriptor.

@@ -1,4 +1,4 @@
-//! One statement on its way from a [driver](super::driver::Driver), such as the prompt or a script,
+//! One statement on its way from a driver, such as the prompt or a script,
 //! to the session.
 //!
 //! A statement that cannot be parsed, or that a driver refuses, still reaches the session, because

@@ -25,7 +25,7 @@ use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
 use crate::command::numbers::counted;
 use crate::command::{Command, Effect, escape};
-use crate::repl::input::{LostStep, Typed, entered_by};
+use crate::session::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
 #[derive(Default)]

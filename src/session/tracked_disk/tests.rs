@@ -1,7 +1,7 @@
 use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
 
 use super::*;
-use crate::repl::snapshot::CHUNK_BYTES;
+use crate::session::snapshot::CHUNK_BYTES;
 
 /// Returns a disk whose timer is on, and the disk below it, which knows what is synced.
 fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {

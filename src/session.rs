@@ -1,13 +1,25 @@
 //! A session executes commands and returns their results. It never prints or prompts.
 
-pub mod roles;
+pub mod input;
+pub mod interrupt;
+pub mod progress;
+pub mod real;
+mod roles;
+pub mod save;
+pub mod side_thread;
+pub mod simulation;
+mod snapshot;
+mod spool;
+mod tracked_disk;
+mod verdict;
 
 use kvsim_sim::api::{Error, OpenTransactions};
 
-use super::input::{Input, LostStep, Refusal, Typed};
-use super::progress::{Progress, Report};
-use super::save::SaveTarget;
-use super::simulation::Simulation;
+use self::input::{Input, LostStep, Refusal, Typed};
+pub use self::interrupt::CtrlC;
+use self::progress::{Progress, Report};
+use self::save::SaveTarget;
+use self::simulation::Simulation;
 use crate::command::grammar::{
     DataCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
 };
@@ -71,7 +83,7 @@ pub enum SessionKind {
 
 impl dyn Session + '_ {
     /// Runs a statement. A refused statement does not run: it returns its error, and
-    /// [spoils](super::input) its transaction, which then cannot commit.
+    /// [spoils](input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| {
             self.check_not_ambiguous(&parsed.command, text)?;

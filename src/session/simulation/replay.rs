@@ -11,8 +11,8 @@ use super::journal::{Action, Entry, Impact};
 use super::player::Player;
 use crate::command::Hints;
 use crate::command::{Command, CommandError};
-use crate::repl::interrupt::{self, CtrlC};
-use crate::repl::progress::Progress;
+use crate::session::interrupt::{self, CtrlC};
+use crate::session::progress::Progress;
 
 /// A replay failure. The session is unchanged, except after `DirectoryLost`.
 pub enum ReplayError {

@@ -9,8 +9,8 @@ use super::*;
 use crate::command::grammar::SPECS;
 use crate::command::render::{TextStyle, text};
 use crate::command::take_ended;
-use crate::repl::input::parse_line;
-use crate::repl::progress::NoProgress;
+use crate::session::input::parse_line;
+use crate::session::progress::NoProgress;
 
 /// A simulation, and what it has reported.
 struct World {

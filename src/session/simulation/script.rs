@@ -25,7 +25,7 @@ use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, Stop};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::escape;
 use crate::command::numbers::duration_literal;
-use crate::repl::save::SavedScript;
+use crate::session::save::SavedScript;
 
 /// Returns the script that repeats the session up to its current state, without undone commands.
 pub fn write(simulation: &Simulation) -> SavedScript {

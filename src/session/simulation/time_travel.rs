@@ -37,7 +37,7 @@ use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Response, UsageError};
-use crate::repl::progress::{NoProgress, Progress};
+use crate::session::progress::{NoProgress, Progress};
 
 impl Simulation {
     /// Undoes the last `count` changes, and everything after them.

@@ -20,11 +20,11 @@ use kvsim_sim::cluster::Backing;
 
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError, check_interrupt};
 use crate::command::{CommandError, escape};
-use crate::repl::CtrlC;
-use crate::repl::side_thread::SideThread;
-use crate::repl::snapshot::{CHUNK_BYTES, SnapshotError};
-use crate::repl::spool::SpoolReader;
-use crate::repl::tracked_disk::TrackedDisk;
+use crate::session::CtrlC;
+use crate::session::side_thread::SideThread;
+use crate::session::snapshot::{CHUNK_BYTES, SnapshotError};
+use crate::session::spool::SpoolReader;
+use crate::session::tracked_disk::TrackedDisk;
 
 /// A locked data directory.
 pub struct DataDir {
