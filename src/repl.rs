@@ -47,6 +47,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use kvsim_sim::api::Error;
+use kvsim_sim::history::Verdict;
 
 use self::complete::KnownNames;
 use self::console::Console;
@@ -276,6 +277,42 @@ impl Repl {
         let mut batch = Batch::new(options.bail);
         let result = script::run(self, script, &mut batch);
         Ok(batch.finish(self, result)?)
+    }
+
+    /// Runs the script of `options` as one `engine` of a comparison, checks its history, and closes
+    /// the cluster. Returns the verdict, if there is one.
+    fn run_and_check(
+        mut self,
+        engine: &str,
+        options: &SessionOptions,
+    ) -> Result<(SessionStatus, Option<Verdict>), ReplError> {
+        // All engines run the same script, so a `save` would otherwise write the same file.
+        self.console.save_prefix = format!("{engine}-");
+        // Standard input can be read only once, so no engine may load data from it.
+        self.console.has_data_input = false;
+
+        let mut batch = Batch::new(options.bail);
+        let result = self.run_checked_script(options, &mut batch);
+        let verdict = batch.last_verdict.take();
+        let status = batch.finish(&mut self, result).map_err(ReplError::from);
+        Ok((self.end(status)?, verdict))
+    }
+
+    fn run_checked_script(
+        &mut self,
+        options: &SessionOptions,
+        batch: &mut Batch,
+    ) -> Result<Flow, CommandError> {
+        let script = Script::from_source(&options.input, options.trusts_scripts)?;
+        let flow = script::run(self, script, batch)?;
+
+        // Skip the check if the script has its own verdict. A second check would read all keys
+        // again, and add those reads to the history.
+        if flow == Flow::Interrupted || batch.last_verdict.is_some() {
+            return Ok(flow);
+        }
+        batch.bail = false;
+        Ok(self.run_line(b"check --history", batch)?)
     }
 
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.

@@ -8,11 +8,8 @@ use std::env;
 
 use kvsim_sim::api::ErrorCode;
 
-use super::lines::Script;
-use super::script::{self, Batch};
 use super::spinner::Spinner;
-use super::{Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, open, signal};
-use crate::command::CommandError;
+use super::{Printer, Repl, ReplError, SessionOptions, SessionStatus, open, signal};
 use crate::command::render::TimeBase;
 use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
@@ -93,7 +90,7 @@ fn compare_engines(
         output.interrupt = interrupt.clone();
         output.heading(name)?;
 
-        let (mut repl, version) = match start(*engine, settings, options, output) {
+        let (repl, version) = match start(*engine, settings, options, output) {
             Ok(started) => started,
             Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
@@ -104,19 +101,12 @@ fn compare_engines(
             Err(error) => return Err(error),
         };
 
-        // All engines run the same script, so a `save` would otherwise write the same file.
-        repl.console.save_prefix = format!("{name}-");
-        // Standard input can be read only once, so no engine may load data from it.
-        repl.console.has_data_input = false;
-
-        let mut batch = Batch::new(options.bail);
-        let result = run_and_check(&mut repl, options, &mut batch);
-        if let Some(verdict) = batch.last_verdict.take() {
+        let (script_status, verdict) = repl.run_and_check(name, options)?;
+        if let Some(verdict) = verdict {
             runs.push(EngineRun { engine: name, version, verdict });
         }
 
-        let script_status = batch.finish(&mut repl, result).map_err(ReplError::from);
-        match repl.end(script_status)? {
+        match script_status {
             SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
             SessionStatus::Done | SessionStatus::Undecided => {}
             failed => status = failed,
@@ -135,24 +125,6 @@ fn compare_engines(
         return Ok(SessionStatus::Undecided);
     }
     Ok(status)
-}
-
-/// Runs the script, and then checks its history.
-fn run_and_check(
-    repl: &mut Repl,
-    options: &SessionOptions,
-    batch: &mut Batch,
-) -> Result<Flow, CommandError> {
-    let script = Script::from_source(&options.input, options.trusts_scripts)?;
-    let flow = script::run(repl, script, batch)?;
-
-    // Skip the check if the script has its own verdict. A second check would read all keys again,
-    // and add those reads to the history.
-    if flow == Flow::Interrupted || batch.last_verdict.is_some() {
-        return Ok(flow);
-    }
-    batch.bail = false;
-    Ok(repl.run_line(b"check --history", batch)?)
 }
 
 /// Starts a cluster of `engine`, or a simulated one for `None`, and opens a session on it.
