@@ -8,6 +8,7 @@
 //! `tests/integration/cli/help.rs` (help, completions, man pages).
 
 mod help;
+mod real;
 mod run;
 mod shared;
 mod support;

@@ -29,15 +29,14 @@ mod driver;
 mod editor;
 pub mod lessons;
 mod lines;
-mod open;
+pub(crate) mod open;
 mod options;
 mod output;
 mod prompt;
-mod real;
 mod sandbox;
 mod script;
-mod signal;
-mod spinner;
+pub(crate) mod signal;
+pub(crate) mod spinner;
 mod standalone;
 mod status;
 mod ui;
@@ -57,7 +56,6 @@ pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
-pub(crate) use self::real::{remove_prefix, run_client, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
 use self::script::Batch;
@@ -74,7 +72,7 @@ use crate::session::save::SaveTarget;
 use crate::session::simulation::Simulation;
 
 /// The state that lasts from one line to the next.
-struct Repl {
+pub(crate) struct Repl {
     console: Console,
     session: Box<dyn Session>,
     /// The open lesson. It has its own session, and takes all commands until it is left.
@@ -235,7 +233,7 @@ impl Repl {
         Ok(flow)
     }
 
-    fn new(
+    pub(crate) fn new(
         session: Box<dyn Session>,
         output: Printer,
         save_at_end: Option<SaveTarget>,
@@ -255,7 +253,7 @@ impl Repl {
     }
 
     /// Runs the prompt or the script of `options`, and closes the cluster.
-    fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+    pub(crate) fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
         let status = if options.is_interactive() {
             prompt::run(&mut self)
         } else {
@@ -281,7 +279,7 @@ impl Repl {
 
     /// Runs the script of `options` as one `engine` of a comparison, checks its history, and closes
     /// the cluster. Returns the verdict, if there is one.
-    fn run_and_check(
+    pub(crate) fn run_and_check(
         mut self,
         engine: &str,
         options: &SessionOptions,

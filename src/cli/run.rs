@@ -9,7 +9,7 @@ use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{Diagnostic, ErrorCode};
 
 use super::shared::SharedFlags;
-use super::{Cli, CliCommand, command, help};
+use super::{Cli, CliCommand, command, help, real};
 use crate::benchmark;
 use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
@@ -34,7 +34,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     if let Some(prefix) = &remove_prefix
         && let Some(url) = shared.connection.url()
     {
-        return Ok(repl::remove_prefix(&url, prefix, &shared.engine_settings(), &options)?);
+        return Ok(real::remove_prefix(&url, prefix, &shared.engine_settings(), &options)?);
     }
     Ok(run_session(&shared, &options)?)
 }
@@ -87,7 +87,7 @@ fn run_subcommand(
         }
         CliCommand::Client { flags, .. } => {
             let input = commands_or_stdin(flags.commands);
-            repl::run_client(flags.peers, &shared.engine_settings(), &options(input))?
+            real::run_client(flags.peers, &shared.engine_settings(), &options(input))?
         }
         CliCommand::Balance { nodes, vnodes, replicas, .. } => {
             repl::run_balance(&BalanceOptions { nodes, vnodes, replicas: replicas.value }, format)?
@@ -116,14 +116,14 @@ fn commands_or_stdin(commands: Option<String>) -> LineSource {
 /// Runs a session on the cluster of `--connect` or `--engine`, or else on a simulated one.
 fn run_session(shared: &SharedFlags, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     if let Some(url) = shared.connection.url() {
-        return repl::run_connected(&url, &shared.engine_settings(), options);
+        return real::run_connected(&url, &shared.engine_settings(), options);
     }
     // In this list, `None` stands for the simulated cluster.
     let engines: Vec<_> = shared.engines.engine.iter().map(|choice| choice.0).collect();
     if engines.is_empty() {
         repl::run(options)
     } else {
-        repl::run_engines(&engines, &shared.engine_settings(), options)
+        real::run_engines(&engines, &shared.engine_settings(), options)
     }
 }
 

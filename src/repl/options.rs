@@ -46,17 +46,17 @@ pub struct SessionOptions {
 
 impl SessionOptions {
     /// Returns true if a person types the lines at a prompt.
-    pub(super) fn is_interactive(&self) -> bool {
+    pub(crate) fn is_interactive(&self) -> bool {
         matches!(self.input, LineSource::Prompt)
             || matches!(self.input, LineSource::Standard) && is_on_terminal()
     }
 
-    pub(super) fn printer(&self) -> Printer {
+    pub(crate) fn printer(&self) -> Printer {
         Printer::standard(self.format, self.is_interactive())
     }
 
     /// Checks the file of `--save`, if there is one.
-    pub(super) fn save_target(&self) -> Result<Option<SaveTarget>, CommandError> {
+    pub(crate) fn save_target(&self) -> Result<Option<SaveTarget>, CommandError> {
         let Some(path) = &self.save else { return Ok(None) };
         SaveTarget::from_flag(path, self.directory.as_deref(), editor::confirm).map(Some)
     }

@@ -29,7 +29,7 @@ pub enum OutputFormat {
 pub struct Printer {
     pub(super) format: OutputFormat,
     /// The clock of the cluster whose responses are printed.
-    pub(super) time_base: TimeBase,
+    pub(crate) time_base: TimeBase,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
     /// The pending responses, while [buffering](Printer::start_buffering).
@@ -39,7 +39,7 @@ pub struct Printer {
     progress: Option<ProgressBar>,
     spinner: Option<Spinner>,
     /// The flag that cuts a long answer short on a terminal.
-    pub(super) interrupt: CtrlC,
+    pub(crate) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
 }
@@ -105,7 +105,7 @@ impl Printer {
     }
 
     /// Prints a response. Flushes unless buffering, because another program may be waiting for it.
-    pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
+    pub(crate) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
 
         // `dump -` writes its data to the response stream, so its summary goes to the notes stream.
@@ -176,7 +176,7 @@ impl Printer {
     }
 
     /// Prints a heading for one engine's output to the response stream.
-    pub(super) fn heading(&mut self, engine: &str) -> io::Result<()> {
+    pub(crate) fn heading(&mut self, engine: &str) -> io::Result<()> {
         #[derive(serde::Serialize)]
         struct Heading<'a> {
             engine: &'a str,
@@ -195,7 +195,7 @@ impl Printer {
     }
 
     /// Prints an error to the notes stream.
-    pub(super) fn failure(
+    pub(crate) fn failure(
         &mut self,
         command: Option<&str>,
         error: &CommandError,
@@ -275,7 +275,7 @@ impl Printer {
     }
 
     /// Prints the session banner: the cluster, any notes, and suggestions for interactive users.
-    pub(super) fn greet(
+    pub(crate) fn greet(
         &mut self,
         opening: &[String],
         notes: &[String],
@@ -310,7 +310,7 @@ impl Printer {
     }
 
     /// Prints a dim line to the notes stream.
-    pub(super) fn notice(&mut self, text: &str) {
+    pub(crate) fn notice(&mut self, text: &str) {
         let mut writer = TextWriter::new(with_current_width(self.note_style));
         writer.dim(text);
         self.write_note(&writer.into_bytes());

@@ -8,16 +8,16 @@ use std::env;
 
 use kvsim_sim::api::ErrorCode;
 
-use super::spinner::Spinner;
-use super::{Printer, Repl, ReplError, SessionOptions, SessionStatus, open, signal};
 use crate::command::render::TimeBase;
 use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
+use crate::repl::spinner::Spinner;
+use crate::repl::{Printer, Repl, ReplError, SessionOptions, SessionStatus, open, signal};
 use crate::server::limits::descriptors_for_connections;
 use crate::session::real::{self, EngineRun, RealSession};
 
 /// Runs `kvsim client`: a session on the cluster of `peers`, which it forms if necessary.
-pub(crate) fn run_client(
+pub(super) fn run_client(
     peers: Vec<NodeAddr>,
     settings: &EngineSettings,
     options: &SessionOptions,
@@ -31,7 +31,7 @@ pub(crate) fn run_client(
 }
 
 /// Runs a session on an external cluster.
-pub(crate) fn run_connected(
+pub(super) fn run_connected(
     url: &EngineUrl,
     settings: &EngineSettings,
     options: &SessionOptions,
@@ -41,7 +41,7 @@ pub(crate) fn run_connected(
 }
 
 /// Removes the keys that an earlier session left on an external cluster.
-pub(crate) fn remove_prefix(
+pub(super) fn remove_prefix(
     url: &EngineUrl,
     prefix: &str,
     settings: &EngineSettings,
@@ -59,7 +59,7 @@ fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, 
 
 /// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
 /// Several engines are compared.
-pub(crate) fn run_engines(
+pub(super) fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
     options: &SessionOptions,
