@@ -41,6 +41,8 @@ const LAYERS: &[&[&str]] = &[
 /// the import, and why.
 const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (&["storage"], "crate::ring", "a disk knows ranges of tokens, not their owners"),
+    (&["repl"], "crate::engine", "the REPL reaches a real cluster only through `Session`"),
+    (&["repl"], "session::real", "the REPL reaches a real cluster only through `Session`"),
     (REAL, "kvsim_sim::cluster", "real processes do not depend on the simulator"),
     (REAL, "kvsim_sim::world", "real processes do not depend on the simulator"),
     (
@@ -104,6 +106,7 @@ fn wrong_imports_are_found() {
     assert_eq!(count("src/core/node/commit.rs", "let store = crate::embedded::open();"), 1);
     assert_eq!(count("src/engine.rs", "use kvsim_sim::cluster::Cluster;"), 1);
     assert_eq!(count("src/engine.rs", "use crate::{command, page};"), 1);
+    assert_eq!(count("src/repl/script.rs", "use crate::engine::EngineCluster;"), 1);
     assert_eq!(count("src/core/node.rs", "use std::sync::Mutex;"), 1);
     assert_eq!(count("src/core/node/tests.rs", "use std::sync::Mutex;"), 0);
 }
