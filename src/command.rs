@@ -11,8 +11,8 @@
 //! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers),
 //! [`numbers`] (formats them) and [`wrap`] (breaks lines).
 //!
-//! Commands, their help and their output belong here. Terminal input and sessions belong in `repl`.
-//! A line may hold any bytes, and no input may cause a panic.
+//! Commands, their help and their output belong here. Terminal input belongs in `repl`, and the
+//! journal in `session`. A line may hold any bytes, and no input may cause a panic.
 //!
 //! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden
 //! scripts in `tests/integration/cli/scripts`; `tests/integration/cli/render.rs`,

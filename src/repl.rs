@@ -8,10 +8,9 @@
 //!                  Console::run  -------------------+     confirms and prints
 //!                       |
 //!                  Session::run                           command in, result out
-//!                   /        \
-//!           simulation      engine                        a simulated cluster with its journal,
-//!                                                         or a real one
 //! ```
+//!
+//! The [`Session`] is a simulated cluster with its journal, or a real one that `cli` has opened.
 //!
 //! If a step of a transaction fails or is lost, the transaction is *spoiled*: it cannot commit.
 //!

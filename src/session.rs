@@ -1,4 +1,12 @@
 //! A session executes commands and returns their results. It never prints or prompts.
+//!
+//! [`Session`] has two implementations: a [`Simulation`], whose journal lets it go back in time,
+//! and a [`RealSession`](real::RealSession) on real processes. Both pass their commands to the
+//! one executor in [`command`](crate::command). What only a simulation can do, such as `back` and
+//! lessons, is reached through [`Session::simulation`].
+//!
+//! Tests: `simulation/tests.rs`, the golden scripts in `tests/integration/cli`, and
+//! `tests/integration/fuzzing`.
 
 pub mod input;
 pub mod interrupt;
@@ -31,13 +39,13 @@ use crate::command::{
 
 /// A cluster that runs the statements of one user.
 ///
-/// Drivers call `run` and the other methods of `dyn Session`, which hold the rules that are the same
-/// for every cluster.
+/// Drivers call `run` and the other methods of `dyn Session`, which hold the rules that are the
+/// same for every cluster.
 pub trait Session {
     fn kind(&self) -> SessionKind;
 
-    /// Returns the cluster for inspection. Do not change a simulated one: its journal would miss the
-    /// change.
+    /// Returns the cluster for inspection. Do not change a simulated one: its journal would miss
+    /// the change.
     fn backend(&mut self) -> &mut dyn CommandBackend;
 
     /// Returns the simulation, or `None` on a real cluster.

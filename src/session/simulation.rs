@@ -5,9 +5,9 @@
 //! writes it as a [`script`], or replays it on a scratch cluster to get a *recording*: the events
 //! that the browser page plays back.
 //!
-//! [`Simulation::execute`] turns each command into an [`Entry`]. The [`Player`] runs the entry on the
-//! cluster, and the journal keeps it. The entry's [`Action`] tells a replay what to do, which is
-//! not always to run the command again. In those cases the entry keeps the original response.
+//! [`Simulation::execute`] turns each command into an [`Entry`]. The [`Player`] runs the entry on
+//! the cluster, and the journal keeps it. The entry's [`Action`] tells a replay what to do, which
+//! is not always to run the command again. In those cases the entry keeps the original response.
 //!
 //! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`,
 //! `tests/integration/fuzzing/sessions.rs` and `tests/integration/fuzzing/model.rs`.
