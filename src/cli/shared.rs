@@ -14,7 +14,7 @@ use kvsim_sim::cluster::ClusterConfig;
 
 use crate::benchmark;
 use crate::command::cluster_flags::{ClusterFlags, SHARED};
-use crate::command::{grammar, paths, settings, units};
+use crate::command::{paths, settings, units};
 use crate::engine::{EngineKind, EngineSettings, EngineUrl};
 use crate::repl::{LineSource, OutputFormat, SessionOptions};
 use crate::server::node;
@@ -381,8 +381,8 @@ fn expanded(path: PathBuf) -> PathBuf {
 /// Returns a parser of a consistency level, by any of its names.
 fn level() -> impl TypedValueParser<Value = Level> {
     let names = Level::ALL
-        .map(|level| PossibleValue::new(level.name()).aliases(grammar::level_aliases(level)));
-    PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
+        .map(|level| PossibleValue::new(level.name()).aliases(units::level_aliases(level)));
+    PossibleValuesParser::new(names).try_map(|word| units::level(&word).ok_or("unknown name"))
 }
 
 /// Returns a parser of an engine's name. `sim` matches no [`EngineKind`], and so becomes `None`.

@@ -27,7 +27,7 @@ pub(crate) use command::{
 pub use table::SPECS;
 
 use kvsim_core::ring::Zone;
-use kvsim_core::types::{Duration, Level, Version, named_enum};
+use kvsim_core::types::{Duration, Version, named_enum};
 use kvsim_sim::api::{HealScope, KillStage, SettingName, Ycsb};
 use kvsim_sim::cluster::EventKind;
 
@@ -249,7 +249,7 @@ impl ArgKind {
             Self::Count | Self::Clients => units::whole_number(text).is_some(),
             Self::Integer => text.parse::<i64>().is_ok(),
             Self::Version => text.parse::<Version>().is_ok(),
-            Self::Level => level(text).is_some(),
+            Self::Level => units::level(text).is_some(),
             Self::VnodeCounts => units::vnode_counts(text).is_some(),
             Self::Mix => units::mix(text).is_some(),
             Self::Size => units::size(text).is_some(),
@@ -479,33 +479,6 @@ fn find_keyword(text: &str, keywords: &[&str]) -> Option<String> {
 /// Returns the name or alias nearest to `typed`, if one is near.
 pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
-}
-
-/// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or
-/// `eventual`.
-pub(crate) fn level(name: &str) -> Option<Level> {
-    for level in Level::ALL {
-        let mut names = level_aliases(level).into_iter().chain([level.name()]);
-        if names.any(|known| known.eq_ignore_ascii_case(name)) {
-            return Some(level);
-        }
-    }
-    None
-}
-
-/// Returns the other names of a consistency level.
-pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
-    match level {
-        Level::One => vec!["1", "eventual"],
-        Level::Two => vec!["2"],
-        Level::Three => vec!["3"],
-        Level::Four => vec!["4"],
-        Level::Five => vec!["5"],
-        Level::Six => vec!["6"],
-        Level::Seven => vec!["7"],
-        Level::Quorum => vec!["strong"],
-        Level::All => vec![],
-    }
 }
 
 #[cfg(test)]

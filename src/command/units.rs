@@ -4,7 +4,7 @@
 //! Durations and sizes are exact: there is no floating point and no overflow.
 //! Each parser returns `None` for invalid input.
 
-use kvsim_core::types::{Duration, MAX_VNODES, Time};
+use kvsim_core::types::{Duration, Level, MAX_VNODES, Time};
 use kvsim_sim::api::Error;
 
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not
@@ -60,6 +60,33 @@ pub(crate) fn count(text: &str) -> Option<u64> {
         _ => return None,
     };
     decimal_times(number, factor)
+}
+
+/// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or
+/// `eventual`.
+pub(crate) fn level(name: &str) -> Option<Level> {
+    for level in Level::ALL {
+        let mut names = level_aliases(level).into_iter().chain([level.name()]);
+        if names.any(|known| known.eq_ignore_ascii_case(name)) {
+            return Some(level);
+        }
+    }
+    None
+}
+
+/// Returns the other names of a consistency level.
+pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
+    match level {
+        Level::One => vec!["1", "eventual"],
+        Level::Two => vec!["2"],
+        Level::Three => vec!["3"],
+        Level::Four => vec!["4"],
+        Level::Five => vec!["5"],
+        Level::Six => vec!["6"],
+        Level::Seven => vec!["7"],
+        Level::Quorum => vec!["strong"],
+        Level::All => vec![],
+    }
 }
 
 /// Parses `100`, `64KiB` (powers of 1,024) or `5KB` (powers of 1,000) as bytes, ignoring case.

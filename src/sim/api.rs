@@ -9,6 +9,7 @@
 
 pub mod backend;
 pub mod balance;
+mod config;
 mod critical_zones;
 mod fair_share;
 pub mod latency;
@@ -30,5 +31,6 @@ pub use kvsim_core::storage::StorageError;
 pub use kvsim_core::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 
 pub use {
-    backend::*, open_transactions::*, report::*, request::*, settings::*, summary::StoredKeys,
+    backend::*, config::*, open_transactions::*, report::*, request::*, settings::*,
+    summary::StoredKeys,
 };

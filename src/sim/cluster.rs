@@ -76,10 +76,10 @@ use crate::world::event::SimEvent;
 use crate::world::observation::{LossCause, Observation, Sink};
 
 pub use crate::api::workload::MAX_CLIENTS;
+pub use crate::api::{Capacity, ClusterConfig, ServiceTime};
 pub use crate::record::trace::EventKind;
-pub use crate::world::capacity::{Capacity, ServiceTime};
 pub use crate::world::clients::MAX_IN_FLIGHT;
-pub use crate::world::config::{Backing, ClusterConfig, TestOptions};
+pub use crate::world::config::{Backing, TestOptions};
 pub use crate::world::trap::{Trap, TrapEffect, TrapEvent};
 pub use admin::job::AdminJob;
 pub use builder::ClusterBuilder;

@@ -38,14 +38,14 @@ use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, NodeId, Time, Version};
 
 use self::clients::PendingClients;
-use self::config::{ClusterConfig, TestOptions};
+use self::config::TestOptions;
 use self::disks::ClusterDir;
 use self::event::SimEvent;
 use self::faults::Faults;
 use self::hosts::Hosts;
 use self::network::Network;
 use self::queue::EventQueue;
-use crate::api::{Error, QueueCounts};
+use crate::api::{ClusterConfig, Error, QueueCounts};
 
 /// How far the monotonic clocks are ahead of virtual time. The offset exposes a node that confuses
 /// its monotonic clock with its wall clock.

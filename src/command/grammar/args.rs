@@ -12,7 +12,7 @@ use kvsim_core::ring::Zone;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::{KeyAction, RequestOptions};
 
-use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Spec, level};
+use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Spec};
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
 
@@ -235,7 +235,7 @@ impl Args {
     /// Returns `--consistency`, `--via` and `--ttl`.
     pub(super) fn request(&self) -> RequestOptions {
         RequestOptions {
-            level: self.flag("--consistency", level),
+            level: self.flag("--consistency", units::level),
             via: self.flag_text("--via"),
             ttl: self.flag("--ttl", units::duration).map(Into::into),
             cache: CacheMode::Fill,

@@ -26,7 +26,7 @@ use super::flags::{
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
     InspectCommand, Need, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
-    TransactionCommand, level, listings,
+    TransactionCommand, listings,
 };
 use crate::command::hints::USE_SIMULATOR;
 use crate::command::units::{self, whole_number};
@@ -746,9 +746,9 @@ pub static SPECS: &[Spec] = &[
         )
         .example("consistency --read one --write quorum")
         .build(|args| {
-            let both = args.optional(level);
-            let read = args.flag("--read", level).or(both);
-            let write = args.flag("--write", level).or(both);
+            let both = args.optional(units::level);
+            let read = args.flag("--read", units::level).or(both);
+            let write = args.flag("--write", units::level).or(both);
             if read.is_none() && write.is_none() {
                 args.effect = Looks;
             }

@@ -13,7 +13,7 @@ use kvsim_sim::api::{Error, RequestOptions};
 use super::counters::HostileKind;
 use super::error::HttpError;
 use crate::command::Hints;
-use crate::command::grammar::{self, ArgKind};
+use crate::command::grammar::ArgKind;
 use crate::command::{escape, units};
 use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
 
@@ -113,7 +113,7 @@ impl Parameters {
 
         let duration = units::duration(text).filter(|time| *time > Duration::ZERO);
         match name {
-            "consistency" => match grammar::level(text) {
+            "consistency" => match units::level(text) {
                 Some(level) => self.options.level = Some(level),
                 None => return Err(invalid(ArgKind::Level.name())),
             },

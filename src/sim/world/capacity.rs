@@ -28,63 +28,14 @@ use std::collections::{BTreeSet, VecDeque};
 
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::message::Request;
-use kvsim_core::types::{Duration, Epoch, NodeId, Time, named_enum};
+use kvsim_core::types::{Duration, Epoch, NodeId, Time};
 
 use super::World;
 use super::event::SimEvent;
 use super::observation::{LossCause, Sink};
 use super::queue::EventId;
 use crate::api::latency::exponential;
-use crate::api::{MessageKind, QueueCounts};
-
-/// The processing capacity of each simulated node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Capacity {
-    /// The requests that a node serves per second, at least 1. Each replica of an operation gets
-    /// one.
-    pub rate: u64,
-    /// The service time distribution. Its mean is `1 / rate` seconds.
-    pub service: ServiceTime,
-    /// The bytes of keys and values per second, in requests and replies together. With `None` bytes
-    /// are free.
-    pub bandwidth: Option<u64>,
-    /// The maximum queue length per node. A queue is also limited to about 256 MiB.
-    pub queue: usize,
-    /// The age of an operation at which its requests are dropped instead of served.
-    pub shed: Option<Duration>,
-}
-
-named_enum! {
-    /// The distribution of service times.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum ServiceTime {
-        /// Every request takes the same time. Under random arrivals, the node is an M/D/1 queue.
-        Fixed = "fixed",
-        /// The times are exponential: M/M/1.
-        Exponential = "exp",
-    }
-}
-
-impl Capacity {
-    /// Returns a capacity of `rate` requests per second, with the defaults of the command line.
-    pub fn new(rate: u64) -> Capacity {
-        Capacity { rate, service: ServiceTime::Fixed, bandwidth: None, queue: 10_000, shed: None }
-    }
-
-    /// Returns the mean cost of a request that carries `bytes` of keys and values.
-    pub fn mean_cost(&self, bytes: usize) -> Duration {
-        Duration::from_micros((self.mean_service_us() + self.transfer_us(bytes)) as u64)
-    }
-
-    fn mean_service_us(&self) -> f64 {
-        Duration::SECOND.as_micros() as f64 / self.rate.max(1) as f64
-    }
-
-    fn transfer_us(&self, bytes: usize) -> f64 {
-        let Some(bandwidth) = self.bandwidth else { return 0.0 };
-        bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
-    }
-}
+use crate::api::{Capacity, MessageKind, QueueCounts, ServiceTime};
 
 /// The requests at one host, and the work that it has done.
 #[derive(Debug, Default)]

@@ -16,8 +16,8 @@ use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
 use kvsim_core::types::rng::{Rng, RngStreams};
 
-use super::config::{Backing, ClusterConfig};
-use crate::api::Error;
+use super::config::Backing;
+use crate::api::{ClusterConfig, Error};
 
 /// The files of a cluster.
 #[derive(Debug)]

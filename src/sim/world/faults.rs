@@ -33,7 +33,6 @@ use kvsim_core::storage::disk::SyncFault;
 use kvsim_core::types::{Duration, NodeId, Partition, Time};
 
 use super::World;
-use super::capacity::Capacity;
 use super::disk_faults::DiskFailure;
 use super::event::SimEvent;
 use super::hosts::Hosts;
@@ -41,7 +40,7 @@ use super::network::{Network, partition_fault};
 use super::observation::{FaultUnit, LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect, TrapEvent, TrapFate};
 use crate::api::latency::Latency;
-use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
+use crate::api::{Capacity, DiskFault, Error, Fault, FaultReport, KillStage};
 
 /// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a
 /// dying disk.

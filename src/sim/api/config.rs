@@ -1,0 +1,171 @@
+//! The configuration of a cluster.
+
+use kvsim_core::protocol::hints::HintOptions;
+use kvsim_core::ring::Zone;
+use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::{Duration, Levels, MAX_REPLICAS, MAX_VNODES, named_enum};
+
+use super::latency::Latency;
+use super::zone_layout::ZoneLayout;
+use super::{ClusterSettings, Error, Setting, SettingName};
+
+/// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
+#[derive(Clone, Debug)]
+pub struct ClusterConfig {
+    /// The replication factor, from 1 to `MAX_REPLICAS`.
+    pub replicas: u8,
+    /// The number of tokens (virtual nodes) of a node of weight 1.
+    pub vnodes: u16,
+    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and
+    /// so on. The default is 0; the command line's is 3.
+    pub nodes: usize,
+    /// The zones of those nodes.
+    pub zones: ZoneLayout,
+    /// The number of values in each node's cache.
+    pub cache_entries: usize,
+    /// The WAL fsync policy.
+    pub sync: SyncPolicy,
+    /// The default consistency levels.
+    pub levels: Levels,
+    /// The timeout of a client operation.
+    pub timeout: Duration,
+    /// The random seed.
+    pub seed: u64,
+    /// The largest value, in bytes.
+    pub max_value: usize,
+    /// True to keep the intact prefix of a corrupt WAL (`--recover prefix`).
+    pub recover_prefix: bool,
+    /// The latency of a message between two nodes.
+    pub latency: Latency,
+    /// The time that a node's disk takes to read a value that is not cached.
+    pub miss_cost: Duration,
+    /// Each node's processing capacity; `None` for unlimited.
+    pub capacity: Option<Capacity>,
+    /// The settings of hinted handoff.
+    pub hints: HintOptions,
+    /// The delay before a read asks additional replicas. `None` disables hedging.
+    pub hedge: Option<Duration>,
+}
+
+impl Default for ClusterConfig {
+    fn default() -> ClusterConfig {
+        let shared = ClusterSettings::default();
+        ClusterConfig {
+            replicas: shared.replicas,
+            vnodes: shared.vnodes,
+            cache_entries: shared.cache_entries,
+            sync: shared.sync,
+            levels: shared.levels,
+            timeout: shared.timeout,
+            max_value: shared.max_value,
+            recover_prefix: shared.recover_prefix,
+            hints: shared.hints,
+            hedge: shared.hedge,
+            nodes: 0,
+            zones: ZoneLayout::default(),
+            seed: 1,
+            latency: Latency::NETWORK,
+            miss_cost: Duration::MILLISECOND,
+            capacity: None,
+        }
+    }
+}
+
+impl ClusterConfig {
+    /// Fails if the ring's settings are out of range, because a node could not read such a topology
+    /// back from its WAL.
+    pub(crate) fn validate(&self) -> Result<(), Error> {
+        let settings = [
+            ("replicas", self.replicas.into(), MAX_REPLICAS),
+            ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
+            ("zones", self.zones.count(), Zone::LETTERS),
+        ];
+        for (setting, value, max) in settings {
+            if !(1..=max).contains(&value) {
+                return Err(Error::Setting { setting, given: value, least: 1, most: max });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the current value of a setting.
+    pub fn setting(&self, name: SettingName) -> Setting {
+        // With unlimited capacity, `queue` and `shed` show their defaults. The rate of 1 is unused.
+        let capacity = self.capacity.unwrap_or(Capacity::new(1));
+        match name {
+            SettingName::CacheEntries => Setting::CacheEntries(self.cache_entries),
+            SettingName::Sync => Setting::Sync(self.sync),
+            SettingName::Capacity => Setting::Capacity(self.capacity.map(|capacity| capacity.rate)),
+            SettingName::Queue => Setting::Queue(capacity.queue),
+            SettingName::Shed => Setting::Shed(capacity.shed),
+            SettingName::Hedge => Setting::Hedge(self.hedge),
+            SettingName::Timeout => Setting::Timeout(self.timeout),
+            SettingName::Vnodes => Setting::Vnodes(self.vnodes),
+        }
+    }
+
+    /// Returns the settings shared with live nodes.
+    pub fn settings(&self) -> ClusterSettings {
+        ClusterSettings {
+            replicas: self.replicas,
+            vnodes: self.vnodes,
+            cache_entries: self.cache_entries,
+            sync: self.sync,
+            levels: self.levels,
+            timeout: self.timeout,
+            max_value: self.max_value,
+            recover_prefix: self.recover_prefix,
+            hints: self.hints,
+            hedge: self.hedge,
+        }
+    }
+}
+
+/// The processing capacity of each simulated node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Capacity {
+    /// The requests that a node serves per second, at least 1. Each replica of an operation gets
+    /// one.
+    pub rate: u64,
+    /// The service time distribution. Its mean is `1 / rate` seconds.
+    pub service: ServiceTime,
+    /// The bytes of keys and values per second, in requests and replies together. With `None` bytes
+    /// are free.
+    pub bandwidth: Option<u64>,
+    /// The maximum queue length per node. A queue is also limited to about 256 MiB.
+    pub queue: usize,
+    /// The age of an operation at which its requests are dropped instead of served.
+    pub shed: Option<Duration>,
+}
+
+named_enum! {
+    /// The distribution of service times.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum ServiceTime {
+        /// Every request takes the same time. Under random arrivals, the node is an M/D/1 queue.
+        Fixed = "fixed",
+        /// The times are exponential: M/M/1.
+        Exponential = "exp",
+    }
+}
+
+impl Capacity {
+    /// Returns a capacity of `rate` requests per second, with the defaults of the command line.
+    pub fn new(rate: u64) -> Capacity {
+        Capacity { rate, service: ServiceTime::Fixed, bandwidth: None, queue: 10_000, shed: None }
+    }
+
+    /// Returns the mean cost of a request that carries `bytes` of keys and values.
+    pub fn mean_cost(&self, bytes: usize) -> Duration {
+        Duration::from_micros((self.mean_service_us() + self.transfer_us(bytes)) as u64)
+    }
+
+    pub(crate) fn mean_service_us(&self) -> f64 {
+        Duration::SECOND.as_micros() as f64 / self.rate.max(1) as f64
+    }
+
+    pub(crate) fn transfer_us(&self, bytes: usize) -> f64 {
+        let Some(bandwidth) = self.bandwidth else { return 0.0 };
+        bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
+    }
+}
