@@ -10,6 +10,7 @@
 mod help;
 mod real;
 mod run;
+mod setting_flags;
 mod shared;
 mod support;
 
@@ -23,17 +24,15 @@ use clap::{
 };
 use clap_complete::Shell;
 use kvsim_core::types::MAX_NODES;
+use kvsim_sim::api::{Capacity, ClusterConfig};
 
 pub use self::run::print_error;
 use self::shared::{
-    BailFlag, CacheEntriesFlag, ConnectFlags, EngineFlags, FormatFlag, RequestFlags, SaveFlag,
-    SharedFlags, StorageFlags, SyncFlag, TrustFlag,
+    BailFlag, ConnectFlags, EngineFlags, FormatFlag, SaveFlag, SharedFlags, StorageFlags, TrustFlag,
 };
 use crate::benchmark;
-use crate::command::capacity_flags::HedgeFlag;
-use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
 use crate::command::{
-    FileAccess, escape, grammar, parse, paths, script_header, split, topics, units,
+    FileAccess, escape, grammar, parse, paths, script_header, settings, split, topics, units,
 };
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
@@ -69,7 +68,13 @@ pub fn main() -> ExitCode {
 
 /// Returns the definition of all arguments.
 fn command() -> Command {
-    Cli::command()
+    setting_flags::all(Cli::command()).mut_subcommands(|subcommand| {
+        let subcommand = setting_flags::for_subcommand(subcommand);
+        match subcommand.get_name() {
+            "benchmark" => subcommand.mut_args(reworded_for_benchmark),
+            _ => subcommand,
+        }
+    })
 }
 
 /// Validates the arguments, then runs the subcommand.
@@ -77,7 +82,6 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     check_subcommand(matches).map_err(invalid)?;
     let cli = resolve_flags(matches)?;
     cli.check_values().map_err(invalid)?;
-    cli.shared.cluster.validate().map_err(invalid)?;
     run::run(cli, format)
 }
 
@@ -88,6 +92,7 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
     }
+    let mut given = setting_flags::given(innermost(matches));
 
     // The `# with:` line of a script supplies the flags that the command line lacks.
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
@@ -95,20 +100,28 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
         && !paths::is_stream(file)
     {
         let access = FileAccess::for_script(Some(file), cli.shared.trust.value);
-        let header = script_header::from_file(file, &access).map_err(invalid)?;
-        cli.shared.cluster = cli.shared.cluster.or(header.cluster);
-        let storage = &mut cli.shared.storage;
-        storage.sync.value = storage.sync.value.or(header.sync);
-        storage.cache_entries.value = storage.cache_entries.value.or(header.cache_entries);
+        given = given.or(script_header::from_file(file, &access).map_err(invalid)?);
     }
 
-    // A curve needs nodes with a limited capacity.
-    if let Some(CliCommand::Benchmark { flags, .. }) = &cli.action
-        && flags.curve.is_some()
-    {
-        cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
-    }
+    let defaults = match &cli.action {
+        Some(CliCommand::Benchmark { flags, .. }) => benchmark_defaults(flags.curve),
+        _ => settings::defaults(),
+    };
+    let config = given.apply(&defaults).map_err(|conflict| invalid(conflict.describe("--")))?;
+    let recover_prefix = cli.shared.storage.recover.is_some();
+    cli.shared.config = ClusterConfig { recover_prefix, ..config };
+    cli.shared.settings = given;
     Ok(cli)
+}
+
+fn benchmark_defaults(curve: Option<benchmark::Curve>) -> ClusterConfig {
+    let nodes = match curve {
+        Some(benchmark::Curve::Nodes) => benchmark::Curve::DEFAULT_MAX_NODES,
+        _ => benchmark::Settings::DEFAULT_NODES,
+    };
+    // A curve needs nodes with a limited capacity.
+    let capacity = curve.map(|_| Capacity::new(benchmark::Curve::DEFAULT_CAPACITY));
+    ClusterConfig { nodes, capacity, ..settings::defaults() }
 }
 
 fn invalid(problem: String) -> clap::Error {
@@ -281,7 +294,7 @@ enum CliCommand {
         #[arg(long, requires = "demo")]
         no_pause: bool,
         #[command(flatten)]
-        shared: SharedFlags,
+        shared: Box<SharedFlags>,
     },
     /// Show a tour of kvsim in 8 chapters
     Demo {
@@ -290,8 +303,6 @@ enum CliCommand {
         /// Do not wait for Enter between chapters
         #[arg(long)]
         no_pause: bool,
-        #[command(flatten)]
-        seed: SeedFlag,
         #[command(flatten)]
         save: SaveFlag,
     },
@@ -325,25 +336,14 @@ enum CliCommand {
         #[command(flatten)]
         storage: StorageFlags,
         #[command(flatten)]
-        request: RequestFlags,
-        #[command(flatten)]
         trust: TrustFlag,
         #[command(flatten)]
         save: SaveFlag,
-        #[command(flatten)]
-        cluster: ClusterFlags,
     },
     /// Measure throughput and latency on this machine, in about ten seconds
-    #[command(mut_args = reworded_for_benchmark)]
     Benchmark {
         #[command(flatten)]
         flags: benchmark::Flags,
-        #[command(flatten)]
-        cache_entries: CacheEntriesFlag,
-        #[command(flatten)]
-        sync: SyncFlag,
-        #[command(flatten)]
-        request: RequestFlags,
         #[command(flatten)]
         format: FormatFlag,
         #[command(flatten)]
@@ -352,8 +352,6 @@ enum CliCommand {
         engines: EngineFlags,
         #[command(flatten)]
         connection: ConnectFlags,
-        #[command(flatten)]
-        cluster: ClusterFlags,
     },
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in
     /// ./kvsim-node-PORT
@@ -362,21 +360,11 @@ enum CliCommand {
         flags: node::NodeFlags,
         #[command(flatten)]
         storage: StorageFlags,
-        #[command(flatten)]
-        replicas: ReplicasFlag,
-        #[command(flatten)]
-        vnodes: VnodesFlag,
-        #[command(flatten)]
-        request: RequestFlags,
-        #[command(flatten)]
-        hedge: HedgeFlag,
     },
     /// Connect the prompt to running nodes, and form a cluster of the new ones
     Client {
         #[command(flatten)]
         flags: live::ClientFlags,
-        #[command(flatten)]
-        request: RequestFlags,
         #[command(flatten)]
         format: FormatFlag,
         #[command(flatten)]
@@ -399,8 +387,6 @@ enum CliCommand {
         // With the full path of `Vec`, clap parses the list as one value.
         #[arg(long, value_name = "LIST", value_parser = vnode_counts)]
         vnodes: Option<std::vec::Vec<u16>>,
-        #[command(flatten)]
-        replicas: ReplicasFlag,
         #[command(flatten)]
         format: FormatFlag,
     },
@@ -433,38 +419,16 @@ impl CliCommand {
     /// Returns the flags that the subcommand shares with the prompt. The rest have their defaults.
     fn shared_flags(&self) -> SharedFlags {
         let none = SharedFlags::default();
-        let no_cluster = ClusterFlags::default();
         match self.clone() {
-            Self::Run { shared, .. } => shared,
-            Self::Demo { seed, save, .. } => {
-                SharedFlags { cluster: ClusterFlags { seed, ..no_cluster }, save, ..none }
-            }
+            Self::Run { shared, .. } => *shared,
+            Self::Demo { save, .. } => SharedFlags { save, ..none },
             Self::Lesson { format, trust, save, .. } => SharedFlags { format, trust, save, ..none },
-            Self::Ui { storage, request, trust, save, cluster, .. } => {
-                SharedFlags { storage, request, trust, save, cluster, ..none }
+            Self::Ui { storage, trust, save, .. } => SharedFlags { storage, trust, save, ..none },
+            Self::Benchmark { format, save, engines, connection, .. } => {
+                SharedFlags { format, save, engines, connection, ..none }
             }
-            Self::Benchmark {
-                cache_entries,
-                sync,
-                request,
-                format,
-                save,
-                engines,
-                connection,
-                cluster,
-                ..
-            } => {
-                let storage = StorageFlags { cache_entries, sync, ..StorageFlags::default() };
-                SharedFlags { cluster, storage, request, format, save, engines, connection, ..none }
-            }
-            Self::Node { storage, replicas, vnodes, request, hedge, .. } => {
-                let cluster =
-                    ClusterFlags { replicas, vnodes, capacity: hedge.into(), ..no_cluster };
-                SharedFlags { storage, request, cluster, ..none }
-            }
-            Self::Client { request, format, bail, trust, .. } => {
-                SharedFlags { request, format, bail, trust, ..none }
-            }
+            Self::Node { storage, .. } => SharedFlags { storage, ..none },
+            Self::Client { format, bail, trust, .. } => SharedFlags { format, bail, trust, ..none },
             Self::Balance { format, .. } => SharedFlags { format, ..none },
             Self::Completions { .. }
             | Self::Guide { .. }
@@ -478,10 +442,9 @@ impl CliCommand {
 fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
-        "zones" => flag.hide(true),
         "save" => flag.help("With `--curve`, save it as a page (.html) or a picture (.svg)"),
         "capacity" => flag.help(
-            "Requests that each simulated node serves per second [default: unlimited, or 1000 with \
+            "Requests that each simulated node serves per second [default: off, or 1000 with \
              `--curve`]",
         ),
         "engine" => flag.help(
@@ -498,7 +461,7 @@ impl Cli {
         self.check_connection()?;
         self.check_standard_input()?;
 
-        let SharedFlags { storage, cluster, engines, save, .. } = &self.shared;
+        let SharedFlags { storage, settings, engines, save, .. } = &self.shared;
         if !engines.set.is_empty() && !engines.has_one_real_engine() {
             return Err("`--set` requires `--engine` with one real engine".into());
         }
@@ -515,7 +478,7 @@ impl Cli {
                 return Err("`--save` requires a lesson, and cannot be used with `--answer`".into());
             }
             Some(CliCommand::Node { flags, .. }) => {
-                let sets_ring = cluster.replicas.value.is_some() || cluster.vnodes.value.is_some();
+                let sets_ring = settings.has("replicas") || settings.has("vnodes");
                 if flags.join.is_some() && sets_ring {
                     let problem = "`--join` does not take `--replicas` or `--vnodes`, because the \
                                    cluster sets them";
@@ -581,10 +544,10 @@ impl Cli {
 
     /// Checks that the session can run on the engines that were chosen.
     fn check_engines(&self) -> Result<(), String> {
-        let SharedFlags { cluster, engines, connection, save, .. } = &self.shared;
+        let SharedFlags { settings, engines, connection, save, .. } = &self.shared;
         let has_real_nodes =
             connection.connect.is_some() || engines.engine.iter().any(|choice| choice.is_real());
-        if cluster.zones.is_some() && has_real_nodes {
+        if settings.has("zones") && has_real_nodes {
             return Err("the script has `--zones`, which only a simulated cluster takes".into());
         }
 
@@ -613,17 +576,14 @@ impl Cli {
 
     /// Checks the flags of `kvsim benchmark`.
     fn check_benchmark(&self, flags: &benchmark::Flags) -> Result<(), String> {
-        let SharedFlags { cluster, save, format, .. } = &self.shared;
-        if cluster.zones.is_some() {
-            return Err("`benchmark` does not take `--zones`".into());
-        }
+        let SharedFlags { config, save, format, .. } = &self.shared;
         if self.shared.has_engine_or_connect() {
             return self.check_real_benchmark();
         }
 
         if flags.curve.is_some() {
             let min_capacity = benchmark::Curve::MIN_CAPACITY;
-            if cluster.capacity.capacity.is_some_and(|rate| rate < min_capacity) {
+            if config.capacity.is_none_or(|capacity| capacity.rate < min_capacity) {
                 return Err(format!("`--curve` requires a `--capacity` from {min_capacity} to 1M"));
             }
             if format.value == benchmark::Format::Csv {

@@ -22,8 +22,6 @@
 pub(crate) mod availability;
 mod backend;
 pub(crate) mod bulk;
-pub mod capacity_flags;
-pub(crate) mod cluster_flags;
 pub(crate) mod error;
 pub mod execute;
 pub(crate) mod files;
@@ -39,7 +37,7 @@ pub(crate) mod progress_bar;
 pub mod render;
 pub mod response;
 pub(crate) mod script_header;
-pub(crate) mod settings;
+pub mod settings;
 pub mod split;
 pub(crate) mod suggest;
 pub(crate) mod topics;

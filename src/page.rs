@@ -50,6 +50,8 @@ pub enum PageData<'a> {
         /// The command that kvsim itself runs first in a new session. The page offers its scenarios
         /// as long as no other command has run.
         opening: &'a str,
+        /// The values at which each of the ring's sliders stops, by the name of its setting.
+        stops: BTreeMap<&'a str, &'a [&'a str]>,
     },
     /// The page shows real nodes, read-only.
     Watch,

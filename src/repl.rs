@@ -69,6 +69,7 @@ use crate::session::input::{Input, LostStep, parse_line};
 use crate::session::progress::{NoProgress, Report};
 use crate::session::save::SaveTarget;
 use crate::session::simulation::Simulation;
+pub use crate::session::simulation::SimulationOptions;
 
 /// The state that lasts from one line to the next.
 pub(crate) struct Repl {

@@ -14,10 +14,10 @@ use kvsim_sim::api::{ClientsOptions, Error, Load, LoadInterval, MAX_RATE, Storag
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 
 use super::flags::{Curve, Settings};
-use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::numbers::{counted, grouped, percent, plural, timespan};
 use crate::command::progress_bar;
+use crate::command::settings::{defaults, difference, flags};
 
 impl Curve {
     /// The default of `--capacity`.
@@ -195,7 +195,9 @@ impl Experiment<'_> {
     /// Assembles the result of a curve, with a remark that describes the simulated cluster.
     fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
         let Settings { keys, value_bytes, .. } = *self.settings;
-        let ClusterConfig { replicas, levels, .. } = self.settings.cluster;
+        let ClusterConfig { nodes, replicas, levels, .. } = self.settings.cluster;
+        // These settings are described in words, and the others as flags.
+        let described = ClusterConfig { nodes, replicas, levels, ..defaults() };
         let consistency = if levels.read == levels.write {
             levels.read.name().to_owned()
         } else {
@@ -203,7 +205,7 @@ impl Experiment<'_> {
         };
         let setup = format!(
             "Simulated with `{}`, {}, consistency {} and {} of {}.",
-            CapacityFlags::from_config(&self.settings.cluster).to_string().trim_start(),
+            flags(difference(&described, &self.settings.cluster)),
             plural(replicas.into(), "replica"),
             consistency,
             counted(keys.into(), "key"),

@@ -1,22 +1,19 @@
 //! Flag groups shared by subcommands, and the settings built from them.
 //!
 //! A subcommand accepts either all flags of a group or none, so some groups hold a single flag. The
-//! groups that describe a simulated cluster are in [`crate::command::cluster_flags`].
+//! flags of settings are in [`setting_flags`](super::setting_flags).
 
 use std::path::PathBuf;
 
-use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueHint};
-use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, Level, Levels, MAX_VALUE_CAP};
-use kvsim_sim::api::SettingName;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::api::ClusterConfig;
 
 use crate::benchmark;
-use crate::command::cluster_flags::{ClusterFlags, SHARED};
-use crate::command::{paths, settings, units};
+use crate::command::settings::Overrides;
+use crate::command::{paths, units};
 use crate::engine::{EngineKind, EngineSettings, EngineUrl};
-use crate::repl::{LineSource, OutputFormat, SessionOptions};
+use crate::repl::{LineSource, OutputFormat, SessionOptions, SimulationOptions};
 use crate::server::node;
 
 /// All shared flags, as accepted by the prompt and scripts. Other subcommands accept a subset.
@@ -25,11 +22,13 @@ pub(super) struct SharedFlags {
     #[command(flatten)]
     pub(super) storage: StorageFlags,
 
-    #[command(flatten)]
-    pub(super) cluster: ClusterFlags,
+    /// The settings that the flags and a script's header give.
+    #[arg(skip)]
+    pub(super) settings: Overrides,
 
-    #[command(flatten)]
-    pub(super) request: RequestFlags,
+    /// The configuration that results from `settings`.
+    #[arg(skip)]
+    pub(super) config: ClusterConfig,
 
     #[command(flatten)]
     pub(super) format: FormatFlag,
@@ -76,38 +75,6 @@ pub(super) struct StorageFlags {
         conflicts_with = "ephemeral"
     )]
     pub(super) recover: Option<String>,
-
-    #[command(flatten)]
-    pub(super) cache_entries: CacheEntriesFlag,
-
-    /// Maximum size of a value [default: 1MiB]
-    #[arg(long, value_name = "SIZE", value_parser = max_value)]
-    pub(super) max_value: Option<usize>,
-
-    #[command(flatten)]
-    pub(super) sync: SyncFlag,
-}
-
-/// The defaults of a request.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = SHARED)]
-pub(super) struct RequestFlags {
-    /// How many replicas must respond to a read or a write. Also accepts a number, `strong`
-    /// (quorum) or `eventual` (one) [default: quorum, or a real engine's own]
-    #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
-    consistency: Option<Level>,
-
-    /// Consistency level for reads only
-    #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
-    read: Option<Level>,
-
-    /// Consistency level for writes and deletes only
-    #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
-    write: Option<Level>,
-
-    /// Timeout per operation, in virtual time on a simulated cluster [default: 1s]
-    #[arg(long, value_name = "D", value_parser = settings::timeout)]
-    timeout: Option<Duration>,
 }
 
 /// The flags for a real cluster that kvsim starts.
@@ -146,29 +113,6 @@ pub(super) struct EphemeralFlag {
     /// Keep nothing on disk
     #[arg(id = "ephemeral", long)]
     pub(super) value: bool,
-}
-
-/// `--cache-entries`
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = SHARED)]
-pub(super) struct CacheEntriesFlag {
-    /// Cache size per node, in values [default: 1000]
-    #[arg(id = "cache-entries", long, value_name = "N", value_parser = settings::cache_entries)]
-    pub(super) value: Option<usize>,
-}
-
-/// `--sync`
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = SHARED)]
-pub(super) struct SyncFlag {
-    /// When to sync logs to disk (`interval` means every 100 ms) [default: interval]
-    #[arg(
-        id = "sync",
-        long,
-        value_name = "POLICY",
-        value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name)
-    )]
-    pub(super) value: Option<SyncPolicy>,
 }
 
 /// `--format`
@@ -245,27 +189,6 @@ impl ConnectFlags {
 }
 
 impl SharedFlags {
-    /// Returns the configuration of a cluster, with defaults for the flags that were not given.
-    pub(super) fn config(&self) -> ClusterConfig {
-        let SharedFlags { storage, request, cluster, .. } = self;
-        let defaults = ClusterConfig::default();
-        ClusterConfig {
-            // `session` passes on `--nodes` separately, because a data directory may have nodes
-            // already.
-            nodes: defaults.nodes,
-            cache_entries: storage.cache_entries.value.unwrap_or(defaults.cache_entries),
-            sync: storage.sync.value.unwrap_or(defaults.sync),
-            max_value: storage.max_value.unwrap_or(defaults.max_value),
-            recover_prefix: storage.recover.is_some(),
-            levels: Levels {
-                read: request.read.or(request.consistency).unwrap_or_default(),
-                write: request.write.or(request.consistency).unwrap_or_default(),
-            },
-            timeout: request.timeout.unwrap_or(defaults.timeout),
-            ..cluster.config(defaults)
-        }
-    }
-
     /// Returns the data directory: none with `--ephemeral`, else `--data-dir`, else `default`.
     fn directory(&self, default: Option<PathBuf>) -> Option<PathBuf> {
         if self.storage.ephemeral.value { None } else { self.storage.data_dir.clone().or(default) }
@@ -284,23 +207,11 @@ impl SharedFlags {
         let default =
             if is_prompt { Some(from_environment.unwrap_or("./kvsim-data".into())) } else { None };
 
-        // A data directory stores these two settings, but a flag overrides them.
-        let mut set_by_flags = Vec::new();
-        if self.storage.sync.value.is_some() {
-            set_by_flags.push(SettingName::Sync);
-        }
-        if self.storage.cache_entries.value.is_some() {
-            set_by_flags.push(SettingName::CacheEntries);
-        }
-
         SessionOptions {
-            set_by_flags,
-            config: self.config(),
-            test_options: Default::default(),
-            replicas: self.cluster.replicas.value,
-            vnodes: self.cluster.vnodes.value,
-            nodes: self.cluster.nodes.value.map(usize::from),
-            zones: self.cluster.zones.clone(),
+            simulation: SimulationOptions {
+                given: self.settings.clone(),
+                ..SimulationOptions::new(self.config.clone())
+            },
             directory: self.directory(default),
             ignores_environment,
             format,
@@ -316,12 +227,14 @@ impl SharedFlags {
     }
 
     pub(super) fn engine_settings(&self) -> EngineSettings {
+        let ClusterConfig { nodes, replicas, levels, timeout, .. } = self.config;
+        // A real engine has its own defaults.
         EngineSettings {
-            nodes: self.cluster.nodes.value.map(usize::from),
-            replicas: self.cluster.replicas.value.map(usize::from),
-            read: self.request.read.or(self.request.consistency),
-            write: self.request.write.or(self.request.consistency),
-            timeout: self.config().timeout,
+            nodes: self.settings.if_given("nodes", nodes),
+            replicas: self.settings.if_given("replicas", replicas.into()),
+            read: self.settings.if_given("read", levels.read),
+            write: self.settings.if_given("write", levels.write),
+            timeout,
             options: self.engines.set.clone(),
             room: self.connection.room,
         }
@@ -334,21 +247,16 @@ impl SharedFlags {
         node::NodeSettings {
             flags,
             data_dir,
-            replicas: self.cluster.replicas.value,
-            vnodes: self.cluster.vnodes.value,
-            config: self.config().settings(),
+            replicas: self.settings.if_given("replicas", self.config.replicas),
+            vnodes: self.settings.if_given("vnodes", self.config.vnodes),
+            config: self.config.clone(),
             is_alone,
         }
     }
 
     /// Returns the settings of `kvsim benchmark`.
     pub(super) fn benchmark(&self, flags: &benchmark::Flags) -> benchmark::Settings {
-        let default_nodes = match flags.curve {
-            Some(benchmark::Curve::Nodes) => benchmark::Curve::DEFAULT_MAX_NODES,
-            _ => benchmark::Settings::DEFAULT_NODES,
-        };
-        let nodes = self.cluster.nodes.value.map_or(default_nodes, usize::from);
-        benchmark::Settings::new(flags, ClusterConfig { nodes, ..self.config() }, self.format.value)
+        benchmark::Settings::new(flags, self.config.clone(), self.format.value)
     }
 }
 
@@ -378,13 +286,6 @@ fn expanded(path: PathBuf) -> PathBuf {
     }
 }
 
-/// Returns a parser of a consistency level, by any of its names.
-fn level() -> impl TypedValueParser<Value = Level> {
-    let names = Level::ALL
-        .map(|level| PossibleValue::new(level.name()).aliases(units::level_aliases(level)));
-    PossibleValuesParser::new(names).try_map(|word| units::level(&word).ok_or("unknown name"))
-}
-
 /// Returns a parser of an engine's name. `sim` matches no [`EngineKind`], and so becomes `None`.
 fn engine() -> impl TypedValueParser<Value = EngineChoice> {
     let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
@@ -403,9 +304,5 @@ fn room(text: &str) -> Result<u64, String> {
     units::size(text).ok_or_else(|| format!("expected {}", units::SIZE_FORM))
 }
 
-fn max_value(text: &str) -> Result<usize, String> {
-    match units::size(text) {
-        Some(size) if (1..=MAX_VALUE_CAP as u64).contains(&size) => Ok(size as usize),
-        _ => Err(format!("expected {}, at most 16MiB", units::SIZE_FORM)),
-    }
-}
+/// The `--help` heading for flags shared by several subcommands.
+const SHARED: &str = "Shared options";

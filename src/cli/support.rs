@@ -10,12 +10,12 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command};
 
+use super::setting_flags;
 use super::shared::{
-    BailFlag, ConnectFlags, EngineFlags, EphemeralFlag, FormatFlag, RequestFlags, SaveFlag,
-    SharedFlags, TrustFlag,
+    BailFlag, ConnectFlags, EngineFlags, EphemeralFlag, FormatFlag, SaveFlag, SharedFlags,
+    TrustFlag,
 };
 use crate::benchmark;
-use crate::command::cluster_flags::{NodesFlag, ReplicasFlag, SeedFlag};
 
 /// Moves the subcommand ahead of any leading shared flags, so that clap parses them as the
 /// subcommand's flags: `kvsim --seed 7 run FILE` becomes `kvsim run --seed 7 FILE`.
@@ -26,7 +26,7 @@ pub(super) fn move_subcommand_first(
     program: &Command,
     arguments: &mut [OsString],
 ) -> Option<String> {
-    let shared = flags_of(&[SharedFlags::augment_args]);
+    let shared = flags_of(SHARED);
     // The first argument is the program's name.
     let mut index = 1;
     loop {
@@ -54,7 +54,7 @@ pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<S
         return None;
     }
     let flag = error.get(ContextKind::InvalidArg)?.to_string();
-    let is_shared = find(&flags_of(&[SharedFlags::augment_args]), &flag).is_some();
+    let is_shared = find(&flags_of(SHARED), &flag).is_some();
     if is_shared { Some(format!("`{subcommand}` does not take `{flag}`")) } else { None }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, matches: &ArgMatches) -> Op
         // Real engines run fixed workloads, so `--ops` is the only benchmark flag that applies.
         id == "ops" || accepted_flags.get_arguments().any(|flag| flag.get_id() == id)
     };
-    let all_flags = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
+    let all_flags = flags_of(&[&[benchmark::Flags::augment_args as FlagGroup], SHARED].concat());
     let ignored = all_flags.get_arguments().find(|flag| {
         let id = flag.get_id().as_str();
         is_given(id) && !is_accepted(id)
@@ -113,19 +113,20 @@ fn find<'a>(flags: &'a Command, name: &str) -> Option<&'a Arg> {
     flags.get_arguments().find(|flag| flag.get_long() == Some(long))
 }
 
+/// All shared flags.
+const SHARED: &[FlagGroup] = &[SharedFlags::augment_args, setting_flags::all];
 /// The flags that `--demo` accepts. Each chapter of the demo configures its own cluster.
-const DEMO: &[FlagGroup] = &[SeedFlag::augment_args, SaveFlag::augment_args];
+const DEMO: &[FlagGroup] = &[setting_flags::seed, SaveFlag::augment_args];
 /// The flags that `--engine` accepts.
 const ENGINE: &[FlagGroup] = &[
     EngineFlags::augment_args,
-    NodesFlag::augment_args,
-    ReplicasFlag::augment_args,
-    RequestFlags::augment_args,
+    setting_flags::for_engines,
+    setting_flags::for_clients,
     FormatFlag::augment_args,
 ];
 /// The flags that `--connect` accepts.
 const CONNECT: &[FlagGroup] =
-    &[ConnectFlags::augment_args, RequestFlags::augment_args, FormatFlag::augment_args];
+    &[ConnectFlags::augment_args, setting_flags::for_clients, FormatFlag::augment_args];
 /// The flags that `--engine` and `--connect` also accept, except in a benchmark.
 const SESSION: &[FlagGroup] =
     &[BailFlag::augment_args, TrustFlag::augment_args, SaveFlag::augment_args];

@@ -9,6 +9,7 @@ use kvsim_sim::api::Error;
 
 use super::Hints;
 use super::numbers::counted;
+use super::settings::Conflict;
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
@@ -84,6 +85,22 @@ pub enum UsageError {
 }
 
 error_with_diagnostic!(UsageError);
+
+impl From<Conflict> for UsageError {
+    fn from(conflict: Conflict) -> UsageError {
+        let (problem, hint) = match &conflict {
+            Conflict::NoCapacity(name) => (
+                format!("`{name}` needs a capacity, because without one no request waits"),
+                "set one first, such as `config capacity 1000`",
+            ),
+            Conflict::NodeCount { .. } => {
+                (conflict.describe(""), "choose other zones first, such as `config zones 1`")
+            }
+            Conflict::TooManyNodes(_) => (conflict.describe(""), "choose smaller zones"),
+        };
+        UsageError::BadSetting { command: "config", problem, hint: hint.to_owned() }
+    }
+}
 
 impl UsageError {
     /// Returns E401 unless `weight` times `vnodes` rounds to a valid number of virtual nodes.

@@ -6,6 +6,8 @@
 //! command's requests in flight. Each is tagged with a [`RequestSender`] if needed, so that
 //! `take_ended` can still build the command's response when the reply arrives.
 
+use std::slice;
+
 use kvsim_core::types::{
     DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value,
 };
@@ -14,7 +16,7 @@ use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
     KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
-    RingReport, Servers, Setting, SettingName, StoppedRequest, WriteReport,
+    RingReport, Servers, StoppedRequest, WriteReport,
 };
 
 use super::bulk::{get, put};
@@ -23,7 +25,10 @@ use super::grammar::{
     BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, SimulatorCommand,
 };
 use super::numbers::{clock, counted};
-use super::response::{KeyResult, Milestone, Preload, ProgressFn, PutResponse, StoreResponse};
+use super::response::{
+    KeyResult, Milestone, Preload, ProgressFn, PutResponse, SettingChange, StoreResponse,
+};
+use super::settings::{Override, SETTINGS};
 use super::{
     Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, latency, transaction,
     zone,
@@ -429,14 +434,11 @@ fn simulate(
         }
         SimulatorCommand::Clients(options) => start_clients(cluster, options)?,
         SimulatorCommand::StopClients => stop_clients(cluster)?,
-        SimulatorCommand::ShowSettings { name: Some(name) } => {
-            Response::Settings(vec![cluster.config().setting(name)])
+        SimulatorCommand::ShowSettings { only } => {
+            let settings = only.map_or(SETTINGS, slice::from_ref);
+            Response::Settings(settings.iter().map(|row| row.report(cluster.config())).collect())
         }
-        SimulatorCommand::ShowSettings { name: None } => {
-            let settings = SettingName::ALL.into_iter().map(|name| cluster.config().setting(name));
-            Response::Settings(settings.collect())
-        }
-        SimulatorCommand::Configure(setting) => configure(cluster, setting)?,
+        SimulatorCommand::Configure(change) => configure(cluster, &change)?,
         SimulatorCommand::Clock => {
             Response::Clock { now, event_hash: cluster.inspect().event_hash() }
         }
@@ -500,18 +502,18 @@ pub(crate) fn clients_ended(mut report: ClientsReport, hints: &Hints) -> Respons
     Response::ClientsEnded(Box::new(report))
 }
 
-/// Changes a setting. Queue settings require a capacity.
-fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
-    let has_queues = cluster.config().setting(SettingName::Capacity) != Setting::Capacity(None);
-    if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
-        let problem = format!(
-            "`{}` needs a capacity, because without one no request waits",
-            setting.name().name()
-        );
-        let hint = "set one first, such as `config capacity 1000`".to_owned();
-        return Err(UsageError::BadSetting { command: "config", problem, hint }.into());
+/// Changes a setting of the running cluster.
+fn configure(cluster: &mut Cluster, change: &Override) -> Result<Response, CommandError> {
+    let old = cluster.config().clone();
+    let new = change.apply(&old).map_err(UsageError::from)?;
+    let mut report = SettingChange::new(change.setting, &old, &new);
+
+    let levels = new.levels;
+    report.effects = cluster.session().configure(new)?;
+    if levels != old.levels {
+        report.effects.notes.extend(unreachable_level(cluster, levels));
     }
-    Ok(Response::Configured(cluster.session().configure(setting)?))
+    Ok(Response::Configured(report))
 }
 
 /// Turns a fault on or off.

@@ -28,11 +28,11 @@ pub use table::SPECS;
 
 use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, Version, named_enum};
-use kvsim_sim::api::{HealScope, KillStage, SettingName, Ycsb};
+use kvsim_sim::api::{HealScope, KillStage, Ycsb};
 use kvsim_sim::cluster::EventKind;
 
 use super::topics::{self, TOPICS, Topic};
-use super::{UsageError, paths, suggest, units};
+use super::{UsageError, paths, settings, suggest, units};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
@@ -145,7 +145,7 @@ named_enum! {
         /// A number of clients, or the word `stop`.
         Clients = "a number of clients (1, 20, 500), or `stop`",
         /// The name of a setting.
-        Setting = "one of cache-entries, sync, capacity, queue, shed, hedge, timeout, vnodes",
+        Setting = "a setting (`config` lists them)",
         /// A whole number, which may be negative.
         Integer = "a 64-bit integer (1, 20, -5)",
         /// The version of a write.
@@ -212,7 +212,7 @@ impl ArgKind {
     fn normalize(self, text: &str) -> Option<String> {
         match self {
             // Keywords match in any case.
-            Self::Setting => find_keyword(text, &SettingName::ALL.map(SettingName::name)),
+            Self::Setting => Some(settings::find(&text.to_ascii_lowercase())?.name.to_owned()),
             Self::FileFormat => find_keyword(text, &FileFormat::ALL.map(FileFormat::name)),
             Self::Delimiter => find_keyword(text, &Delimiter::ALL.map(Delimiter::name)),
             Self::Workload => find_keyword(text, &Ycsb::ALL.map(Ycsb::name)),

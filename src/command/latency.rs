@@ -5,8 +5,10 @@ use std::path::Path;
 
 use kvsim_sim::api::latency::Latency;
 
+use super::files::TRUST_HINT;
 use super::paths::FILE_PREFIX;
-use super::{CommandError, UsageError, escape, files, paths};
+use super::settings::{Override, Setting};
+use super::{CommandError, FileAccess, UsageError, escape, files, paths};
 
 /// Parses `const:1`, `file:PATH` and so on.
 ///
@@ -14,6 +16,30 @@ use super::{CommandError, UsageError, escape, files, paths};
 /// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
     read_with(spec, files::read_text)
+}
+
+/// Parses the value of a setting's flag. Unlike [`Setting::parse`], this reads the file of
+/// `--latency file:PATH`, if `access` allows that.
+///
+/// An error may end with a line that begins with `  tip: `, which the command line prints as a
+/// hint.
+pub(crate) fn parse_flag(
+    setting: &'static Setting,
+    text: &str,
+    access: &FileAccess,
+) -> Result<Override, String> {
+    let ("latency", Some(path)) = (setting.name, paths::named_by(text)) else {
+        return setting.parse(text);
+    };
+    access.check_read(&path).map_err(|rule| format!("{rule}\n  tip: {TRUST_HINT}"))?;
+    match read(text) {
+        Ok(latency) => Ok(Override::new(setting, move |config| config.latency = latency.clone())),
+        // This text becomes part of a usage error, which has its own code and repeats the path.
+        Err(CommandError::File { problem, remedy, .. }) => {
+            Err(format!("{problem}\n  tip: {remedy}"))
+        }
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Like [`read`], but gets the text of a file from `read_text`.

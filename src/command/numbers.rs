@@ -103,6 +103,15 @@ pub(crate) fn duration_literal(time: Duration) -> String {
     }
 }
 
+/// Formats a size in the syntax that commands accept: `1MiB`, `100MB`, `1500B`.
+pub(crate) fn size_literal(bytes: u64) -> String {
+    let units = [(1 << 20, "MiB"), (1_000_000, "MB"), (1_000, "KB"), (1 << 10, "KiB")];
+    match units.into_iter().find(|(factor, _)| bytes.is_multiple_of(*factor)) {
+        Some((factor, unit)) => format!("{}{unit}", bytes / factor),
+        None => format!("{bytes}B"),
+    }
+}
+
 /// Formats `number` in multiples of `unit`, rounded to one decimal: `1.3 ms`.
 fn tenths(number: u64, unit: u64, name: &str) -> String {
     let tenths = (u128::from(number) * 10 + u128::from(unit) / 2) / u128::from(unit);

@@ -4,15 +4,16 @@ use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
     Activity, AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport,
-    Diagnostic, EventReport, Explanation, FailoverReport, FaultReport, HealReport, InFlightReport,
-    LeaderReport, LogReport, MembersReport, MetricsReport, NodeCounters, OperationKind, Placement,
-    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, Setting,
-    SettingChange, StatsReport, StatusReport, WriteReport, fields,
+    ClusterConfig, ConfigEffects, Diagnostic, EventReport, Explanation, FailoverReport,
+    FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsReport,
+    NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
+    RingReport, ServersReport, StatsReport, StatusReport, WriteReport, fields,
 };
 use kvsim_sim::history::Verdict;
 use serde::Serialize;
 
 use super::grammar::HelpSubject;
+use super::settings::{Setting, SettingReport, SettingValue};
 
 /// The response of one command. The doc of each variant names the command. `now` is always virtual
 /// time, and `notes` are sentences for the user. With `verbose`, the text also has hashes, versions
@@ -216,12 +217,12 @@ pub enum Response {
     ClientsEnded(Box<ClientsReport>),
     /// `config`, and `config NAME`
     #[serde(skip)]
-    Settings(Vec<Setting>),
+    Settings(Vec<SettingReport>),
     /// `config NAME VALUE`
     #[serde(skip)]
     Configured(SettingChange),
-    /// `config vnodes N`, which replays the session's `commands` on the new ring. `largest_share`
-    /// is the largest share of the ring that a node owns, as `[before, after]`.
+    /// `config NAME VALUE` that has replayed the session's `commands` on a new cluster.
+    /// `largest_share` is the largest share of the ring that a node owns, as `[before, after]`.
     #[serde(skip)]
     Replayed { change: SettingChange, commands: usize, largest_share: [f64; 2] },
     /// `clock`
@@ -494,7 +495,9 @@ impl Response {
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
             Response::Balance(report) => &report.notes,
-            Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
+            Response::Configured(change) | Response::Replayed { change, .. } => {
+                &change.effects.notes
+            }
             Response::Loaded(load) => &load.notes,
             Response::Consistency { notes, .. } | Response::Zone { notes, .. } => notes,
             Response::Dumped { notes, .. }
@@ -505,6 +508,22 @@ impl Response {
             | Response::Saved { notes, .. } => notes,
             _ => &[],
         }
+    }
+}
+
+/// The result of `config NAME VALUE`.
+#[derive(Clone, Debug)]
+pub struct SettingChange {
+    pub old: SettingValue,
+    pub new: SettingReport,
+    pub effects: ConfigEffects,
+}
+
+impl SettingChange {
+    /// Returns the report of a change without side effects.
+    pub(crate) fn new(setting: &'static Setting, old: &ClusterConfig, new: &ClusterConfig) -> Self {
+        let effects = ConfigEffects::default();
+        SettingChange { old: setting.value(old), new: setting.report(new), effects }
     }
 }
 

@@ -1,82 +1,262 @@
-//! Parses and formats the settings shared by `config` and the command-line flags.
+//! The settings of a cluster: one table that flags, `config`, a script's `# with:` line, stored
+//! settings, saved scripts, completion and the page's sliders all read.
+//!
+//! The table, [`SETTINGS`], has a [`Setting`] for each name. Every source of settings parses its
+//! text into [`Overrides`], which are then applied to a [`ClusterConfig`]. [`difference`] goes the
+//! other way, from a configuration back to text.
+//!
+//! `--trust`, and flags that name a file, a directory, an engine or a server, are not settings,
+//! because a stranger's script must not set them.
+//!
+//! To add a setting, add a field to [`ClusterConfig`] and a row to the table.
 
-use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::prose::list;
-use kvsim_core::types::{Duration, MAX_VNODES};
-use kvsim_sim::api::{Setting, SettingName};
+mod table;
+mod value;
 
-use super::capacity_flags::{self, DelayOrOff};
-use super::numbers::duration_literal;
-use super::units;
+use std::fmt;
+use std::sync::Arc;
 
-/// Parses the value of a setting. An error says what was expected.
-pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
-    let delay = || capacity_flags::delay(text).map(|DelayOrOff(delay)| delay);
-    Ok(match name {
-        SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
-        SettingName::Sync => Setting::Sync(sync(text)?),
-        // Equivalent to omitting `--capacity`.
-        SettingName::Capacity if text == OFF => Setting::Capacity(None),
-        SettingName::Capacity => Setting::Capacity(Some(
-            capacity_flags::rate(text).map_err(|expected| format!("{expected}, or `{OFF}`"))?,
-        )),
-        SettingName::Queue => Setting::Queue(capacity_flags::queue(text)?),
-        SettingName::Shed => Setting::Shed(delay()?),
-        SettingName::Hedge => Setting::Hedge(delay()?),
-        SettingName::Timeout => Setting::Timeout(timeout(text)?),
-        SettingName::Vnodes => Setting::Vnodes(vnodes(text)?),
-    })
+use kvsim_core::types::MAX_NODES;
+use kvsim_sim::api::ClusterConfig;
+
+pub use self::table::SETTINGS;
+pub use self::value::SettingValue;
+
+/// The definition of one setting.
+#[derive(Debug)]
+pub struct Setting {
+    /// The name, which is also that of its flag.
+    pub name: &'static str,
+    /// The placeholder of its value in `--help`, such as `N`.
+    pub value_name: &'static str,
+    /// The description in `--help`, without the default.
+    pub help: &'static str,
+    /// The values that completion and the page's sliders offer. Others may be valid too.
+    pub choices: &'static [&'static str],
+    pub change: Change,
+    pub scope: Scope,
+    /// The settings that this one is a shorthand for.
+    stands_for: &'static [&'static str],
+    /// True if the value is part of the nodes' capacity, and so cannot exist without one.
+    needs_capacity: bool,
+    /// Parses a value. An error says what was expected.
+    parse: fn(&str) -> Result<Edit, String>,
+    get: fn(&ClusterConfig) -> SettingValue,
+    /// Returns a sentence, without a full stop, on the effect of the current value.
+    meaning: fn(&ClusterConfig) -> String,
 }
 
-/// Returns the value of a setting, as [`parse`] takes it.
-pub(crate) fn literal(setting: Setting) -> String {
-    match setting {
-        Setting::CacheEntries(count) | Setting::Queue(count) => count.to_string(),
-        Setting::Sync(policy) => policy.name().to_owned(),
-        Setting::Capacity(Some(rate)) => rate.to_string(),
-        Setting::Shed(Some(time)) | Setting::Hedge(Some(time)) | Setting::Timeout(time) => {
-            duration_literal(time)
+/// The way in which `config` changes a setting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The change applies at once, until the session ends.
+    Live,
+    /// The change applies at once, and a data directory stores it for later sessions.
+    Stored,
+    /// The setting is part of the cluster's *shape*, so the session is replayed on a new cluster.
+    Replay,
+}
+
+/// The programs that take a setting. Each scope includes the previous ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Scope {
+    Simulator,
+    /// `kvsim node`
+    Nodes,
+    /// The clients of real backends.
+    Clients,
+}
+
+/// A setting with a parsed value.
+#[derive(Clone)]
+pub struct Override {
+    pub setting: &'static Setting,
+    edit: Edit,
+}
+
+/// A function that assigns a parsed value.
+type Edit = Arc<dyn Fn(&mut ClusterConfig) + Send + Sync>;
+
+/// The settings that one source gives, such as the command line. If it gives a setting twice, the
+/// later value wins.
+#[derive(Clone, Debug, Default)]
+pub struct Overrides(Vec<Override>);
+
+/// A combination of settings that is not valid.
+#[derive(Clone, Debug)]
+pub enum Conflict {
+    /// The named setting was given, but the nodes have no capacity.
+    NoCapacity(&'static str),
+    /// The `zones` need this many nodes, and another number was `given`.
+    NodeCount { zones: String, needed: usize, given: usize },
+    /// These zones need more nodes than a cluster can have.
+    TooManyNodes(String),
+}
+
+/// A setting with its value in one configuration.
+#[derive(Clone, Debug)]
+pub struct SettingReport {
+    pub setting: &'static Setting,
+    pub value: SettingValue,
+    /// A sentence on the effect of the value, without a full stop.
+    pub meaning: String,
+}
+
+impl Setting {
+    /// Parses a value of this setting. An error says what was expected.
+    pub fn parse(&'static self, text: &str) -> Result<Override, String> {
+        Ok(Override { setting: self, edit: (self.parse)(text)? })
+    }
+
+    pub fn value(&self, config: &ClusterConfig) -> SettingValue {
+        (self.get)(config)
+    }
+
+    pub(crate) fn report(&'static self, config: &ClusterConfig) -> SettingReport {
+        SettingReport { setting: self, value: self.value(config), meaning: (self.meaning)(config) }
+    }
+}
+
+impl Override {
+    /// Returns an override of `setting` whose value the caller has parsed.
+    pub(super) fn new(
+        setting: &'static Setting,
+        edit: impl Fn(&mut ClusterConfig) + Send + Sync + 'static,
+    ) -> Override {
+        Override { setting, edit: Arc::new(edit) }
+    }
+
+    /// Returns `config` with only this setting changed. See [`Overrides::apply`].
+    pub(crate) fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, Conflict> {
+        Overrides(vec![self.clone()]).apply(config)
+    }
+}
+
+impl fmt::Debug for Override {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.setting.name)
+    }
+}
+
+impl Overrides {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if the setting `name` is given, directly or by a shorthand.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let name = named(name).name;
+        self.0
+            .iter()
+            .any(|given| given.setting.name == name || given.setting.stands_for.contains(&name))
+    }
+
+    /// Returns `value` if the setting `name` is given.
+    pub(crate) fn if_given<T>(&self, name: &str, value: T) -> Option<T> {
+        if self.has(name) { Some(value) } else { None }
+    }
+
+    /// Adds those of `others` that are not given here.
+    pub(crate) fn or(&self, others: Overrides) -> Overrides {
+        let missing = others.0.into_iter().filter(|other| !self.has(other.setting.name));
+        self.0.iter().cloned().chain(missing).collect()
+    }
+
+    /// Returns `config` with these settings changed. `zones` alone also adjusts the number of
+    /// nodes.
+    pub fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, Conflict> {
+        let mut config = config.clone();
+        // The order is that of the table, so that `capacity` comes before its parts, and a
+        // shorthand before the settings that refine it.
+        for setting in SETTINGS {
+            for given in self.0.iter().filter(|given| given.setting.name == setting.name) {
+                (given.edit)(&mut config);
+            }
         }
-        Setting::Capacity(None) | Setting::Shed(None) | Setting::Hedge(None) => OFF.to_owned(),
-        Setting::Vnodes(count) => count.to_string(),
+        if self.has("zones") && !self.has("nodes") {
+            config.nodes = config.zones.closest_size(config.nodes);
+        }
+        self.validate(&config)?;
+        Ok(config)
+    }
+
+    /// Checks the relations between these settings and the others, in the resulting `config`.
+    fn validate(&self, config: &ClusterConfig) -> Result<(), Conflict> {
+        if config.capacity.is_none()
+            && let Some(given) = self.0.iter().find(|given| given.setting.needs_capacity)
+        {
+            return Err(Conflict::NoCapacity(given.setting.name));
+        }
+
+        if self.has("zones") || self.has("nodes") {
+            let zones = config.zones.to_string();
+            let needed = config.zones.closest_size(config.nodes);
+            if needed > MAX_NODES {
+                return Err(Conflict::TooManyNodes(zones));
+            }
+            if needed != config.nodes {
+                return Err(Conflict::NodeCount { zones, needed, given: config.nodes });
+            }
+        }
+        Ok(())
     }
 }
 
-/// Parses a sync policy.
-pub(crate) fn sync(text: &str) -> Result<SyncPolicy, String> {
-    let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
-    policy.ok_or_else(|| {
-        let names = SyncPolicy::ALL.map(|policy| format!("`{}`", policy.name()));
-        format!("expected one of {}", list(&names))
-    })
-}
-
-/// Parses the size of a cache.
-pub(crate) fn cache_entries(text: &str) -> Result<usize, &'static str> {
-    match units::count(text).or(units::whole_number(text)) {
-        Some(entries) if entries <= MAX_CACHE_ENTRIES => Ok(entries as usize),
-        _ => Err("expected a number of values from 0 to 10M"),
+impl FromIterator<Override> for Overrides {
+    fn from_iter<I: IntoIterator<Item = Override>>(overrides: I) -> Overrides {
+        Overrides(overrides.into_iter().collect())
     }
 }
 
-/// Parses the timeout of a request.
-pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
-    match units::duration(text) {
-        Some(timeout) if (Duration::from_micros(1)..=MAX_TIMEOUT).contains(&timeout) => Ok(timeout),
-        _ => Err("expected a duration from `1us` to `1h`".to_owned()),
+impl Conflict {
+    /// Describes the conflict. `prefix`, such as `--`, precedes the name of each setting.
+    pub(crate) fn describe(&self, prefix: &str) -> String {
+        match self {
+            Conflict::NoCapacity(name) => {
+                format!("`{prefix}{name}` needs a capacity, such as `{prefix}capacity 1000`")
+            }
+            Conflict::NodeCount { zones, needed, given } => {
+                format!("`{prefix}zones {zones}` needs {needed} nodes, not {given}")
+            }
+            Conflict::TooManyNodes(zones) => {
+                format!("`{prefix}zones {zones}` needs more than {MAX_NODES} nodes")
+            }
+        }
     }
 }
 
-/// Parses a number of virtual nodes.
-pub(crate) fn vnodes(text: &str) -> Result<u16, String> {
-    match text.parse() {
-        Ok(vnodes) if (1..=MAX_VNODES).contains(&vnodes) => Ok(vnodes),
-        _ => Err(format!("expected a number of virtual nodes from 1 to {MAX_VNODES}")),
-    }
+/// Returns the setting with this name.
+pub fn find(name: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-const OFF: &str = "off";
-/// More would take gigabytes for the bookkeeping alone.
-const MAX_CACHE_ENTRIES: u64 = 10_000_000;
-/// An unanswered request is simulated event by event for this long.
-const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Like [`find`], for a name that the code gives.
+pub(crate) fn named(name: &str) -> &'static Setting {
+    find(name).expect("the table has the setting")
+}
+
+/// Returns the configuration of a new cluster for which no setting is given.
+pub fn defaults() -> ClusterConfig {
+    ClusterConfig { nodes: 3, ..ClusterConfig::default() }
+}
+
+/// Returns the settings that turn `from` into `to`, with their values in `to`.
+pub fn difference(
+    from: &ClusterConfig,
+    to: &ClusterConfig,
+) -> impl Iterator<Item = (&'static Setting, SettingValue)> {
+    SETTINGS
+        .iter()
+        .filter(|setting| setting.stands_for.is_empty())
+        .map(|setting| (setting, setting.value(to)))
+        .filter(|(setting, value)| setting.value(from) != *value)
+}
+
+/// Formats settings as flags: `--nodes 5 --sync always`.
+pub fn flags(settings: impl IntoIterator<Item = (&'static Setting, SettingValue)>) -> String {
+    let flag = |(setting, value): (&Setting, _)| format!("--{} {value}", setting.name);
+    settings.into_iter().map(flag).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests;

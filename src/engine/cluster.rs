@@ -30,7 +30,7 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Level, Levels, MAX_REPLICAS, NodeId, check_new_name};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
-    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Diagnostic, Error,
+    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterConfig, Diagnostic, Error,
     ErrorCode, FailoverReport, Fault, KeyAction, KeyRequest, Load, NodeState, OpReport,
     OpenTransactions, Role, ServerChangeReport, ServerReport, Servers,
 };
@@ -867,7 +867,7 @@ impl EngineCluster {
 
 /// Returns the ring that kvsim would build from `sites`.
 fn ring_of(sites: &[Site], replicas: usize) -> Ring {
-    let vnodes = ClusterSettings::default().vnodes;
+    let vnodes = ClusterConfig::default().vnodes;
     // Ports are unique and do not change, so they serve as node ids.
     let member = |site: &Site| Member::new(NodeId(site.client.own.into()), &*site.name, vnodes);
     let members: Vec<Member> = sites.iter().map(member).collect();

@@ -6,7 +6,7 @@ use std::{env, io};
 
 use kvsim_core::types::{Duration, Key, Level, Levels};
 use kvsim_sim::api::{
-    ClusterSettings, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
+    ClusterConfig, Error, KeyRequest, MemberState, NodeState, OpReport, RequestOptions, Role,
     Scanned,
 };
 use serde::de::DeserializeOwned;
@@ -72,7 +72,7 @@ impl Engine for Kvsim {
     fn form(&self, nodes: &[Site], _replicas: usize, retry: &Retry) -> Result<(), Error> {
         let Endpoint { name, address, .. } = nodes[0].endpoint();
         let founder = NodeAddr { name, address, identity: None };
-        let client = client_of_started_nodes(ClusterSettings::default().timeout);
+        let client = client_of_started_nodes(ClusterConfig::default().timeout);
         retry.until(|| client.decide(&founder, &Decision::Found))
     }
 

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use std::path::{self, Path};
 
 use kvsim_core::types::{Key, Level};
-use kvsim_sim::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
+use kvsim_sim::api::{DiskFault, HealScope, KillStage, Ycsb};
 use kvsim_sim::cluster::EventKind;
 
 use crate::command::grammar::{self, ArgKind, FileFormat, SPECS, Spec};
+use crate::command::settings::SETTINGS;
 use crate::command::{escape, paths};
 
 /// The number of keys that are remembered.
@@ -250,7 +251,7 @@ impl CursorWord<'_> {
             ArgKind::Switch => to_strings(["on", "off"]),
             ArgKind::Failover => to_strings(["failover"]),
             ArgKind::Clients => to_strings(["stop"]),
-            ArgKind::Setting => to_strings(SettingName::ALL.map(SettingName::name)),
+            ArgKind::Setting => to_strings(SETTINGS.iter().map(|setting| setting.name)),
             ArgKind::Scope => to_strings(HealScope::ALL.map(HealScope::name)),
             ArgKind::EventKind => to_strings(EventKind::ALL.map(EventKind::name)),
             ArgKind::Stage => to_strings(KillStage::ALL.map(KillStage::name)),

@@ -14,7 +14,9 @@ use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
 use crate::session::Session;
-use crate::session::simulation::{DataDir, START_FRESH, Simulation, stored_settings};
+use crate::session::simulation::{
+    DataDir, START_FRESH, Simulation, SimulationOptions, stored_settings,
+};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its
 /// own.
@@ -40,13 +42,13 @@ pub fn simulated(
         None => None,
     };
     let (simulation, mut report) =
-        Simulation::open(&options.simulation(), data_dir, is_recording, output.interrupt.clone())?;
+        Simulation::open(&options.simulation, data_dir, is_recording, output.interrupt.clone())?;
     drop(spinner);
 
     let cluster = simulation.cluster();
     let names = cluster.members();
     if let Some(path) = directory
-        && let Some((flag, actual)) = contradiction(options, cluster)
+        && let Some((flag, actual)) = contradiction(&options.simulation, cluster)
     {
         Box::new(simulation).close()?;
         let path = escape::path(path);
@@ -71,19 +73,16 @@ pub fn simulated(
 
 /// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead,
 /// such as `--nodes 5` and `2 nodes (node1, node2)`.
-fn contradiction(options: &SessionOptions, cluster: &Cluster) -> Option<(String, String)> {
+fn contradiction(options: &SimulationOptions, cluster: &Cluster) -> Option<(String, String)> {
+    let ClusterConfig { nodes, zones, .. } = &options.config;
     let names = cluster.members();
-    if let Some(nodes) = options.nodes
-        && nodes != names.len()
-    {
+    if options.given.has("nodes") && *nodes != names.len() {
         let actual = format!("{} ({})", plural(names.len(), "node"), names.join(", "));
         return Some((format!("--nodes {nodes}"), actual));
     }
 
     let members = cluster.world_view().ring_members().to_vec();
-    if let Some(zones) = &options.zones
-        && !zones.describes(&members)
-    {
+    if options.given.has("zones") && !zones.describes(&members) {
         let sizes: Vec<String> = zone_sizes(&members)
             .into_iter()
             .map(|(zone, size)| format!("{} in zone {zone}", plural(size, "node")))

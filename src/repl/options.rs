@@ -2,10 +2,6 @@
 
 use std::path::PathBuf;
 
-use kvsim_sim::api::SettingName;
-use kvsim_sim::api::zone_layout::ZoneLayout;
-use kvsim_sim::cluster::{ClusterConfig, TestOptions};
-
 use super::{LineSource, OutputFormat, Printer, editor, is_on_terminal};
 use crate::command::CommandError;
 use crate::session::save::SaveTarget;
@@ -14,20 +10,8 @@ use crate::session::simulation::SimulationOptions;
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionOptions {
-    /// The configuration of the cluster.
-    pub config: ClusterConfig,
-    /// The options that no flag sets.
-    pub test_options: TestOptions,
-    /// `--replicas`, if it was given. A data directory must agree with it.
-    pub replicas: Option<u8>,
-    /// `--vnodes`, if it was given. A data directory must agree with it.
-    pub vnodes: Option<u16>,
-    /// `--nodes`, if it was given. Without it a new cluster has three.
-    pub nodes: Option<usize>,
-    /// `--zones`, if it was given. A data directory must agree with it.
-    pub zones: Option<ZoneLayout>,
-    /// The settings that a flag has set. They override those that the data directory has stored.
-    pub set_by_flags: Vec<SettingName>,
+    /// The settings of a simulated cluster.
+    pub simulation: SimulationOptions,
     /// The data directory; `None` keeps the data in memory.
     pub directory: Option<PathBuf>,
     /// True if `KVSIM_DATA_DIR` is set, but does not apply because the session is a script.
@@ -59,12 +43,5 @@ impl SessionOptions {
     pub(crate) fn save_target(&self) -> Result<Option<SaveTarget>, CommandError> {
         let Some(path) = &self.save else { return Ok(None) };
         SaveTarget::from_flag(path, self.directory.as_deref(), editor::confirm).map(Some)
-    }
-
-    /// Returns the options that concern a simulated cluster.
-    pub(super) fn simulation(&self) -> SimulationOptions {
-        let SessionOptions { config, test_options, replicas, vnodes, nodes, set_by_flags, .. } =
-            self.clone();
-        SimulationOptions { config, test_options, replicas, vnodes, nodes, set_by_flags }
     }
 }

@@ -43,7 +43,13 @@ pub(crate) fn demo(
     signal::install(&console.interrupt, None);
     // All questions share one editor, because its buffer may already hold the next answer.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
-    match lessons::play_demo(chapters, only, options.config.seed, editor.as_mut(), &mut console) {
+    match lessons::play_demo(
+        chapters,
+        only,
+        options.simulation.config.seed,
+        editor.as_mut(),
+        &mut console,
+    ) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             Ok(SessionStatus::Done)
@@ -145,7 +151,8 @@ fn save_chapters(
 ) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::from_flag(path, None, editor::confirm)?;
     let mut console = Console::new(Printer::silent(), &SessionOptions::default());
-    let (export, warnings) = lessons::export(chapters, options.config.seed, &mut console)?;
+    let (export, warnings) =
+        lessons::export(chapters, options.simulation.config.seed, &mut console)?;
     for warning in warnings {
         Printer::standard(OutputFormat::Text, false).notice(&warning);
     }

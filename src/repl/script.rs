@@ -14,7 +14,7 @@ use super::editor::LineEditor;
 use super::lines::{Script, unreadable};
 use super::{Flow, Printer, Repl, SessionStatus, lessons};
 use crate::command::grammar::SessionCommand;
-use crate::command::script_header::{self, ScriptHeader};
+use crate::command::script_header;
 use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
@@ -117,7 +117,7 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
     }
 
     if let Ok(header) = script_header::from_file(&path, &script.access)
-        && header != ScriptHeader::default()
+        && !header.is_empty()
     {
         repl.console.output.note(&format!(
             "`source` runs on this cluster; use `kvsim run {name}` to apply the `# with:` line"

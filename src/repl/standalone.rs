@@ -8,7 +8,7 @@ use kvsim_sim::api::balance::{BalanceOptions, BalanceReport};
 
 use super::{OutputFormat, Printer, ReplError, SessionStatus, editor, signal};
 use crate::benchmark::{Curve, Settings};
-use crate::command::capacity_flags::CapacityFlags;
+use crate::command::settings::{defaults, difference, flags};
 use crate::command::{CommandError, Response};
 use crate::session::interrupt;
 use crate::session::save::SaveTarget;
@@ -29,11 +29,8 @@ pub(crate) fn run_curve(
     save: Option<&Path>,
     format: OutputFormat,
 ) -> Result<SessionStatus, ReplError> {
-    let command = format!(
-        "kvsim benchmark --curve {}{}",
-        curve.name(),
-        CapacityFlags::from_config(&settings.cluster)
-    );
+    let flags = flags(difference(&defaults(), &settings.cluster));
+    let command = format!("kvsim benchmark --curve {} {flags}", curve.name());
     let target = save.map(|path| SaveTarget::for_findings(path, editor::confirm)).transpose()?;
     let interrupt = signal::listen();
     let mut output = Printer::standard(format, false);

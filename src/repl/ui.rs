@@ -21,7 +21,7 @@ use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
 };
 use crate::command::grammar::SessionCommand;
-use crate::command::{Command, CommandError, ParsedCommand, files};
+use crate::command::{Command, CommandError, ParsedCommand, files, settings};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
@@ -41,7 +41,9 @@ pub(crate) fn run_ui(
 ) -> Result<SessionStatus, ReplError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
-        options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
+        if !options.simulation.given.has("vnodes") {
+            options.simulation.config.vnodes = OPENING_VNODES;
+        }
         options.input = LineSource::Text(OPENING.to_owned());
     }
     let has_page = true;
@@ -128,7 +130,8 @@ impl LivePage {
             .into_iter()
             .map(|lesson| ListedLesson { title: lesson.title, group: lesson.group })
             .collect();
-        let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
+        let stops = ["vnodes", "replicas"].map(|name| (name, settings::named(name).choices)).into();
+        let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING, stops });
 
         let interrupt = repl.console.interrupt.flag();
         let server = UiServer::start(port, html, interrupt, Box::new(complete))?;
@@ -262,9 +265,6 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
 /// Handles an input of the page.
 fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
     repl.console.interrupt.set(false);
-    // The sliders replay the session on another ring, but not with a data directory. Nor in a
-    // lesson, which must check every change: there the slider sends a command instead.
-    let can_replay = repl.lesson.is_none() && !repl.session.keeps_data();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     // End the `advance` that the ticks have been extending, so that the journal has it.
     simulation.stop_time();
@@ -303,17 +303,7 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             Ok(_) => panel.notice = Some(RESTORED.to_owned()),
             Err(error) => panel.show_error(&error),
         },
-        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
-            match simulation.restart_with(vnodes, replicas) {
-                Ok(mut notes) => {
-                    let command = format!("kvsim ui --vnodes {vnodes} --replicas {replicas}");
-                    notes.insert(0, format!("Replayed on a new cluster (`{command}`)"));
-                    panel.notice = Some(format!("{}.", notes.join("; ")));
-                }
-                Err(error) => panel.show_error(&error),
-            }
-        }
-        PageInput::Replay(_) | PageInput::Preview(..) => {}
+        PageInput::Preview(..) => {}
     }
     Ok(())
 }

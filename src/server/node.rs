@@ -53,7 +53,7 @@ use tokio::sync::oneshot;
 
 pub use self::error::NodeError;
 use kvsim_core::types::check_name;
-use kvsim_sim::api::{ClusterSettings, Error};
+use kvsim_sim::api::{ClusterConfig, Error};
 
 use self::data_dir::NodeDir;
 use self::empty_node::EmptyNode;
@@ -113,7 +113,7 @@ pub struct NodeSettings {
     /// `--vnodes`, if it was given. The data directory and the cluster must agree with it.
     pub vnodes: Option<u16>,
     /// The WAL, cache and request settings. The ring settings apply only to a new cluster.
-    pub config: ClusterSettings,
+    pub config: ClusterConfig,
     /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
     pub is_alone: bool,
 }

@@ -1,9 +1,9 @@
 //! A simulated cluster with the [`journal`] of its session.
 //!
-//! The journal is the only record of the past. `back`, `goto`, `redo`, `config vnodes` and the
-//! page's timeline replay a part of it on a new cluster, which then replaces the old one. `save`
-//! writes it as a [`script`], or replays it on a scratch cluster to get a *recording*: the events
-//! that the browser page plays back.
+//! The journal is the only record of the past. `back`, `goto`, `redo`, a change of
+//! shape such as `config replicas 5`, and the page's timeline replay a part of it on a new cluster,
+//! which then replaces the old one. `save` writes it as a [`script`], or replays it on a scratch
+//! cluster to get a *recording*: the events that the browser page plays back.
 //!
 //! [`Simulation::execute`] turns each command into an [`Entry`]. The [`Player`] runs the entry on
 //! the cluster, and the journal keeps it. The entry's [`Action`] tells a replay what to do, which
@@ -32,7 +32,7 @@ use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
-use kvsim_sim::api::{Error, OpenReport, SettingName};
+use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
@@ -44,9 +44,9 @@ use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
 use super::{CtrlC, Session, SessionKind, roles};
-use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
+use crate::command::settings::{self, Overrides};
 use crate::command::{
     Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
     UsageError,
@@ -72,16 +72,29 @@ pub struct Simulation {
 }
 
 /// The settings that a simulation starts with.
-#[derive(Default)]
+#[derive(Clone, Debug)]
 pub struct SimulationOptions {
+    /// The configuration of a new cluster.
     pub config: ClusterConfig,
+    /// The settings in `config` that the user has given. They override those that a data directory
+    /// has stored, and must agree with its shape.
+    pub given: Overrides,
+    /// The options that no flag sets.
     pub test_options: TestOptions,
-    /// `--replicas`, `--vnodes` and `--nodes`, if they were given.
-    pub replicas: Option<u8>,
-    pub vnodes: Option<u16>,
-    pub nodes: Option<usize>,
-    /// The settings that override those of the data directory.
-    pub set_by_flags: Vec<SettingName>,
+}
+
+impl SimulationOptions {
+    /// Returns the options for `config`, which a data directory may overrule.
+    pub fn new(config: ClusterConfig) -> SimulationOptions {
+        let test_options = TestOptions::default();
+        SimulationOptions { config, given: Overrides::default(), test_options }
+    }
+}
+
+impl Default for SimulationOptions {
+    fn default() -> SimulationOptions {
+        SimulationOptions::new(settings::defaults())
+    }
 }
 
 impl Simulation {
@@ -93,29 +106,24 @@ impl Simulation {
         is_recording: bool,
         interrupt: CtrlC,
     ) -> Result<(Simulation, OpenReport), Error> {
-        let fresh_config = ClusterConfig {
-            nodes: options.nodes.unwrap_or(options.config.zones.closest_size(DEFAULT_NODES)),
-            ..options.config.clone()
-        };
+        let SimulationOptions { config: fresh_config, given, test_options } = options.clone();
 
         // A data directory remembers the settings of earlier sessions.
         let mut config = fresh_config.clone();
         let mut backing = Backing::Memory;
         let mut warning = None;
         if let Some(directory) = &directory {
-            warning = stored_settings::load(&*directory.disk, &options.set_by_flags, &mut config)?;
-            backing = directory.backing(options.replicas, options.vnodes);
+            warning = stored_settings::load(&*directory.disk, &given, &mut config)?;
+            let replicas = given.if_given("replicas", config.replicas);
+            backing = directory.backing(replicas, given.if_given("vnodes", config.vnodes));
         }
 
         let (player, mut opened) =
-            Player::open(config, options.test_options.clone(), backing, is_recording, &interrupt)?;
+            Player::open(config, test_options, backing, is_recording, &interrupt)?;
         opened.notes.extend(warning);
 
         // A replay must begin with the cluster as it opened, which may differ from the flags.
-        let initial_config = ClusterConfig {
-            nodes: player.cluster.members().len(),
-            ..player.cluster.config().clone()
-        };
+        let initial_config = player.cluster.config().clone();
         let recovered_members = match &directory {
             Some(directory) if !directory.is_new() => {
                 player.cluster.world_view().ring_members().to_vec()
@@ -209,9 +217,7 @@ impl Session for Simulation {
                     change: self.cluster().inspect().change_under_way(),
                 })
             }
-            Command::Session(SessionCommand::Replay { vnodes }) => {
-                self.set_vnodes(vnodes, progress)
-            }
+            Command::Session(SessionCommand::Reshape { change }) => self.reshape(&change, progress),
             Command::Session(SessionCommand::Reset { confirmed }) => {
                 self.reset(confirmed, progress)
             }
@@ -227,9 +233,9 @@ impl Session for Simulation {
         }
 
         // A replay must not run these commands again. Their entry keeps only the response, and for
-        // `config vnodes` the new setting.
+        // a change of shape the configuration that the cluster now starts with.
         let action = match result {
-            Ok(Response::Replayed { .. }) => Action::SetVnodes(self.player.ring().vnodes),
+            Ok(Response::Replayed { .. }) => Action::Reshape(Rc::clone(&self.player.start)),
             _ => Action::Nothing,
         };
         self.add(Entry { answer: self.capture(&result), ..Entry::new(typed, action) });
@@ -536,7 +542,7 @@ impl Simulation {
                         interrupt,
                         progress,
                     )?;
-                    store_settings(&*disk, &past)?;
+                    store_settings(&*disk, &past, player.cluster.config())?;
                     Ok(player)
                 })?
             }
@@ -562,9 +568,11 @@ impl Simulation {
     fn store_setting(&mut self, result: &CommandResult) {
         let Some(directory) = &self.directory else { return };
         let stored = match result {
-            Ok(Response::Configured(change)) => {
-                stored_settings::store(&*directory.disk, change.new)
-            }
+            Ok(Response::Configured(change)) => stored_settings::store(
+                &*directory.disk,
+                change.new.setting,
+                self.cluster().config(),
+            ),
             Ok(Response::Consistency { set: true, .. }) => Ok(false),
             _ => return,
         };
@@ -631,13 +639,18 @@ fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file
         && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))
 }
 
-/// Stores the settings that the `entries` change. A replay applies them only to the cluster.
-fn store_settings(disk: &dyn Disk, entries: &[Entry]) -> Result<(), ReplayError> {
+/// Stores the settings that the `entries` have changed, with their values in `config`. A replay
+/// applies them only to the cluster.
+fn store_settings(
+    disk: &dyn Disk,
+    entries: &[Entry],
+    config: &ClusterConfig,
+) -> Result<(), ReplayError> {
     for entry in entries {
-        if let Action::Execute(Command::Simulator(SimulatorCommand::Configure(setting)), _) =
-            entry.action
+        if let Action::Execute(Command::Simulator(SimulatorCommand::Configure(change)), _) =
+            &entry.action
         {
-            stored_settings::store(disk, setting).map_err(data_dir::disk_failed)?;
+            stored_settings::store(disk, change.setting, config).map_err(data_dir::disk_failed)?;
         }
     }
     Ok(())

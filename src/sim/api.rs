@@ -18,7 +18,6 @@ mod open_transactions;
 pub mod recording;
 mod report;
 mod request;
-mod settings;
 pub mod stats;
 pub mod summary;
 pub mod workload;
@@ -30,7 +29,4 @@ pub use kvsim_core::protocol::membership::MemberState;
 pub use kvsim_core::storage::StorageError;
 pub use kvsim_core::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 
-pub use {
-    backend::*, config::*, open_transactions::*, report::*, request::*, settings::*,
-    summary::StoredKeys,
-};
+pub use {backend::*, config::*, open_transactions::*, report::*, request::*, summary::StoredKeys};

@@ -66,6 +66,7 @@ use kvsim_core::types::{Duration, Key, LimitError, Time, Value};
 use self::interrupt::InterruptState;
 use self::observers::Observers;
 use self::view::WorldView;
+use crate::api::zone_layout::ZoneLayout;
 use crate::api::{
     AdminCommand, AdminResult, CheckReport, Error, OpReport, OpenReport, OpenTransactions,
     Placement, ReadReport, RequestOptions, RingChangeReport, WriteReport,
@@ -191,6 +192,9 @@ impl Cluster {
             data_dir::create(&mut cluster)?;
         } else {
             data_dir::recover(&mut cluster, &names, &mut report)?;
+            let members = cluster.world_view().ring_members().to_vec();
+            cluster.world.config.nodes = members.len();
+            cluster.world.config.zones = ZoneLayout::from_members(&members);
             // Save how far each WAL is synced. The next start can then recognise an older copy of a
             // WAL, even if this session is killed.
             cluster.world.save_marks();
@@ -354,8 +358,8 @@ impl Cluster {
 /// Access for the program and the tests.
 #[doc(hidden)]
 impl Cluster {
-    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the
-    /// directory.
+    /// Returns the configuration. In a recovered cluster, `nodes`, `zones`, `replicas` and `vnodes`
+    /// come from the directory.
     pub fn config(&self) -> &ClusterConfig {
         &self.world.config
     }

@@ -3,7 +3,7 @@
 
 use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::balance::BalanceOptions;
-use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Setting, SettingName, Ycsb};
+use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Ycsb};
 
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
@@ -11,8 +11,9 @@ use super::{
     ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
     Spec, TransactionCommand, find,
 };
+use crate::command::settings::{self, Change};
 use crate::command::units::{self, whole_number};
-use crate::command::{UsageError, escape, settings};
+use crate::command::{UsageError, escape};
 
 pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
     let nodes = args.flag("--nodes", count);
@@ -165,25 +166,24 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
 
 /// `config [NAME]` shows settings, and `config NAME VALUE` changes one.
 pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
-    let name = args.optional(|word| SettingName::ALL.into_iter().find(|name| name.name() == word));
-    let (Some(name), Some(value)) = (name, args.optional_bytes()) else {
+    let only = args.optional(settings::find);
+    let (Some(setting), Some(value)) = (only, args.optional_bytes()) else {
         args.effect = Looks;
-        return Ok(Command::Simulator(SimulatorCommand::ShowSettings { name }));
+        return Ok(Command::Simulator(SimulatorCommand::ShowSettings { only }));
     };
-    match settings::parse(name, &String::from_utf8_lossy(&value)) {
-        // The number of virtual nodes is changed by replaying the session with the new number.
-        Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
-        Ok(setting) => Ok(Command::Simulator(SimulatorCommand::Configure(setting))),
-        Err(expected) => Err(UsageError::BadSetting {
+
+    let change = setting.parse(&String::from_utf8_lossy(&value)).map_err(|expected| {
+        let value = escape::abbreviated(&value);
+        UsageError::BadSetting {
             command: args.spec.name,
-            problem: format!(
-                "'{}' is not a valid value for `{}` ({expected})",
-                escape::abbreviated(&value),
-                name.name()
-            ),
+            problem: format!("'{value}' is not a valid value for `{}` ({expected})", setting.name),
             hint: "type `config` to see the current values".to_owned(),
-        }),
-    }
+        }
+    })?;
+    Ok(match setting.change {
+        Change::Live | Change::Stored => Command::Simulator(SimulatorCommand::Configure(change)),
+        Change::Replay => Command::Session(SessionCommand::Reshape { change }),
+    })
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.

@@ -7,12 +7,10 @@ use std::path::{Path, PathBuf};
 use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::balance::BalanceOptions;
-use kvsim_sim::api::{
-    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions, Setting,
-    SettingName,
-};
+use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions};
 
 use super::HelpSubject;
+use crate::command::settings::{Override, Setting};
 
 /// A parsed command, grouped by what it needs in order to run.
 #[derive(Clone, Debug)]
@@ -228,9 +226,9 @@ pub enum SimulatorCommand {
     /// `clients stop`
     StopClients,
     /// `config [NAME]`
-    ShowSettings { name: Option<SettingName> },
-    /// `config NAME VALUE`, except for `vnodes`
-    Configure(Setting),
+    ShowSettings { only: Option<&'static Setting> },
+    /// `config NAME VALUE`, for a setting that can change while the cluster runs
+    Configure(Override),
     /// `clock`
     Clock,
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
@@ -265,8 +263,9 @@ pub enum SessionCommand {
     Redo { count: Option<usize> },
     /// `reset [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     Reset { confirmed: bool },
-    /// `config vnodes N`: replays the session on a ring with that many virtual nodes per node.
-    Replay { vnodes: u16 },
+    /// `config NAME VALUE`, for a setting of the cluster's shape: replays the session on a new
+    /// cluster.
+    Reshape { change: Override },
     /// `check --history`
     CheckHistory,
     /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is
@@ -352,7 +351,7 @@ impl Command {
             | SessionCommand::Benchmark { .. } => true,
             SessionCommand::Help { .. }
             | SessionCommand::Back { .. }
-            | SessionCommand::Replay { .. }
+            | SessionCommand::Reshape { .. }
             | SessionCommand::CheckHistory
             | SessionCommand::Save { .. }
             | SessionCommand::Source { .. }

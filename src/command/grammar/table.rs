@@ -718,11 +718,10 @@ pub static SPECS: &[Spec] = &[
             "start kvsim with `--timeout D`, or with `--set NAME=VALUE` for a setting of the store",
         )
         .summary(
-            "Shows the settings, or changes one on all nodes: `cache-entries`, `sync`, `capacity`, \
-             `queue`, `shed`, `hedge` or `timeout`. Each takes the same values as its command-line \
-             flag, and `queue` and `shed` need a capacity. `config vnodes N` replays an in-memory \
-             session with N virtual nodes per node. A data directory stores `sync` and \
-             `cache-entries`, and the others last only for this session.",
+            "Lists the settings, or changes one on all nodes. Each takes the same values as its \
+             command-line flag. To change `nodes`, `zones`, `replicas`, `vnodes` or `seed`, kvsim \
+             replays the session on a new cluster, and says which results differ. A data directory \
+             stores `sync` and `cache-entries`, and the others last only for this session.",
         )
         .example("config cache-entries 3")
         .build(build::config),

@@ -23,8 +23,8 @@ use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault,
     FaultReport, MessageEnd, MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic,
-    ReadReport, RepairReport, RingChangeReport, RingPlan, Setting, SettingChange, StatsReport,
-    StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    ReadReport, RepairReport, RingChangeReport, RingPlan, StatsReport, StatusReport, TracedMessage,
+    TracedPhase, WriteReport, Ycsb,
 };
 use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
@@ -35,9 +35,11 @@ use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
+use crate::command::response::SettingChange;
 use crate::command::response::{
     KeyResult, LoadReport, NodeResult, Preload, Response, StoreResponse,
 };
+use crate::command::settings::{SettingReport, SettingValue};
 
 /// One line of output, with the `fields` of a response or an error.
 #[derive(Serialize)]
@@ -187,7 +189,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             clients_started(options, *until, *preload)
         }
         Response::ClientsEnded(report) => clients_ended(report, base),
-        Response::Settings(settings) => merge(settings.iter().map(derived)),
+        Response::Settings(settings) => merge(settings.iter().map(setting)),
         Response::Configured(change) => setting_change(change),
         Response::Replayed { change, commands, largest_share: [_share_before, share] } => {
             merge([setting_change(change), json!({ "commands": commands, "largest_share": share })])
@@ -619,15 +621,14 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
     ])
 }
 
-fn setting_change(change: &SettingChange) -> Value {
-    // A setting serializes as `{name: value}`. The new one supplies the name, so take only the
-    // value of the old one.
-    let old_value = derived(change.old).as_object().and_then(|old| old.values().next().cloned());
-    let evicted = match change.new {
-        Setting::CacheEntries(_) => Some(change.evicted),
-        _ => None,
-    };
-    merge([derived(change.new), json!({ "was": old_value }), optional("evicted", evicted)])
+/// Returns an object with one field: the setting's name and unit, and its value.
+fn setting(SettingReport { setting, value, .. }: &SettingReport) -> Value {
+    let unit = if let SettingValue::Duration(_) = value { "_virtual_us" } else { "" };
+    json!({ setting.name.replace('-', "_") + unit: value })
+}
+
+fn setting_change(SettingChange { old, new, effects }: &SettingChange) -> Value {
+    merge([setting(new), json!({ "was": old, "evicted": effects.evicted })])
 }
 
 /// Describes the load that `clients` generates.

@@ -23,6 +23,11 @@ macro_rules! named_enum {
             #[allow(dead_code, reason = "some enums need only the names")]
             $vis const ALL: [$type; [$($name),+].len()] = [$($type::$variant),+];
 
+            /// The names of all variants, in order.
+            #[doc(hidden)]
+            #[allow(dead_code, reason = "few enums list their names")]
+            $vis const NAMES: [&'static str; [$($name),+].len()] = [$($name),+];
+
             /// Returns the variant's name.
             $vis fn name(self) -> &'static str {
                 match self {

@@ -12,7 +12,7 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
 use kvsim_core::types::{Duration, Key, NodeId, Time};
 use kvsim_sim::api::movement::MoveTracker;
-use kvsim_sim::api::{ClusterSettings, PairReport, RingChangeReport, StoredKeys};
+use kvsim_sim::api::{ClusterConfig, PairReport, RingChangeReport, StoredKeys};
 
 use super::LiveClient;
 use super::messages::{JoinStatus, StatusPage};
@@ -90,7 +90,7 @@ impl LiveClient {
         }
 
         // The tracker reads only the members, the epoch and the replica count of this topology.
-        let empty = Topology::empty(self.routing.replicas, ClusterSettings::default().vnodes);
+        let empty = Topology::empty(self.routing.replicas, ClusterConfig::default().vnodes);
         let topology =
             Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
         let lost_keys = [];

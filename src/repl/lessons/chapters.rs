@@ -19,9 +19,8 @@ use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::ExerciseGoal;
-use crate::command::cluster_flags::DEFAULT_NODES;
-use crate::command::script_header::{self, ScriptHeader};
-use crate::command::{FileAccess, grammar};
+use crate::command::settings::{self, Overrides};
+use crate::command::{FileAccess, grammar, script_header};
 
 /// A chapter of the demo, or a lesson.
 #[derive(Debug, Default)]
@@ -33,7 +32,7 @@ pub struct Chapter {
     /// The number of a built-in lesson, counted from 1.
     pub number: Option<usize>,
     /// The flags of `# with:`.
-    header: ScriptHeader,
+    header: Overrides,
     /// True if the chapter reuses the previous chapter's cluster.
     pub continues: bool,
     /// The files that its commands may use.
@@ -236,7 +235,8 @@ impl Chapter {
 
     /// Returns the chapter's cluster configuration. `seed` applies unless the chapter sets its own.
     pub(crate) fn config(&self, seed: u64) -> ClusterConfig {
-        self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
+        let defaults = ClusterConfig { seed, ..settings::defaults() };
+        self.header.apply(&defaults).expect("the header was checked when it was read")
     }
 
     /// Appends `text` to the last paragraph, question or exercise.

@@ -82,9 +82,7 @@ impl Course {
     pub fn open(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
         let chapters = Rc::clone(&self.chapters);
         let first = chapters::first_on_cluster(&chapters, chapter);
-        let config = chapters[first].config(self.seed);
-        let options =
-            SimulationOptions { nodes: Some(config.nodes), config, ..SimulationOptions::default() };
+        let options = SimulationOptions::new(chapters[first].config(self.seed));
         let (mut simulation, _) =
             Simulation::open(&options, None, self.records, console.interrupt.clone())?;
         simulation.title.clone_from(&chapters[first].title);

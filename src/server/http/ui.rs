@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `GET /` | the page |
 //! | `GET /updates` | server-sent events: each state, and `running` while an input takes long |
-//! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo`, `/replay` | 204 |
+//! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
 //!
@@ -33,7 +33,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use hyper::body::Frame;
 use kvsim_core::types::clock::boot_id::random;
-use kvsim_core::types::{ErrorCode, MAX_REPLICAS, MAX_VNODES, Time};
+use kvsim_core::types::{ErrorCode, Time};
 use kvsim_sim::api::recording::Recording;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -43,6 +43,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
+use crate::command::settings;
 use crate::page::layers::{self, Preview};
 use crate::page::{LiveState, PageData, html, json};
 use crate::server::catch_termination;
@@ -58,8 +59,6 @@ pub enum PageInput {
     Continue(PastMoment),
     /// Restores the commands that `Continue` discarded.
     Undo,
-    /// Replays the session with different ring settings.
-    Replay(OtherRing),
     /// Draws the ring for different settings, without applying them.
     Preview(OtherRing, oneshot::Sender<Option<Preview>>),
 }
@@ -83,7 +82,7 @@ pub struct PastMoment {
     pub line: Option<String>,
 }
 
-/// Ring settings to preview or replay with, from the page's sliders.
+/// Ring settings to preview, from the page's sliders.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct OtherRing {
@@ -286,7 +285,6 @@ fn router(state: &Arc<UiState>) -> Router {
         .route("/speed", post(speed))
         .route("/continue", post(continue_from))
         .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
-        .route("/replay", post(replay))
         .route("/preview", post(preview))
         .route("/layer", post(async |ui: Ui, body| layer(&ui.latest().state.recording, body).await))
         .route("/save", post(save))
@@ -354,11 +352,6 @@ async fn continue_from(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
     ui.send(PageInput::Continue(parse(body).await?))
 }
 
-async fn replay(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
-    ui.send(PageInput::Replay(parse_ring(body).await?))
-}
-
-/// Responds with the session's drawing of another ring, or with `null` if it sends none.
 async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {
     let (sender, receiver) = oneshot::channel();
     ui.send(PageInput::Preview(parse_ring(body).await?, sender))?;
@@ -451,11 +444,10 @@ fn json_response(json: String) -> Response {
 
 async fn parse_ring(body: Body) -> Result<OtherRing, HttpError> {
     let ring: OtherRing = parse(body).await?;
-    let is_valid = (1..=MAX_VNODES).contains(&ring.vnodes)
-        && (1..=MAX_REPLICAS).contains(&ring.replicas.into());
-    if !is_valid {
-        let remedy = "send 1 to 4,096 virtual nodes, and 1 to 7 replicas";
-        return Err(HttpError::bad_request("the ring is invalid", remedy));
+    for (name, value) in [("vnodes", ring.vnodes), ("replicas", ring.replicas.into())] {
+        if settings::named(name).parse(&value.to_string()).is_err() {
+            return Err(HttpError::bad_request("the ring is invalid", "reload the page"));
+        }
     }
     Ok(ring)
 }

@@ -24,13 +24,11 @@ use kvsim_core::protocol::witness::Witness;
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::directory::{
     ClockKind, Directory, FORMAT, LockedDir, Manifest, Note, WalSummary,
 };
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::storage::store::StoreOptions;
-use kvsim_core::storage::wal::{Wal, WalOptions};
+use kvsim_core::storage::wal::Wal;
 use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Epoch, Limits, NodeId, check_name};
@@ -168,7 +166,7 @@ impl NodeDir {
     /// Returns the WAL's last topology, and whether the WAL is marked as rolled back.
     fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = self.directory.wal_identity(&self.name);
-        let options = self.store_options().wal;
+        let options = self.settings.config.store_options(SHARDS).wal;
         let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, options)?;
         self.recovery_note = wal.recovery.note(&self.name);
         let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
@@ -178,19 +176,6 @@ impl NodeDir {
     /// Returns the cluster ID.
     pub fn cluster(&self) -> u64 {
         self.directory.format.cluster_uid
-    }
-
-    fn store_options(&self) -> StoreOptions {
-        let config = &self.settings.config;
-        StoreOptions {
-            wal: WalOptions {
-                sync: config.sync,
-                recover_prefix: config.recover_prefix,
-                ..WalOptions::default()
-            },
-            cache: CacheLimit::Entries(config.cache_entries),
-            shards: SHARDS,
-        }
     }
 
     pub fn load_addresses(&self) -> Result<AddressBook, StorageError> {
@@ -221,7 +206,7 @@ impl NodeDir {
             id,
             name: Arc::clone(&self.name),
             uid: self.directory.wal_identity(&self.name).uid,
-            store: self.store_options(),
+            store: self.settings.config.store_options(SHARDS),
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
@@ -300,7 +285,7 @@ const SHARDS: usize = 16;
 mod tests {
     use kvsim_core::protocol::message::Request;
     use kvsim_core::types::{Duration, Time};
-    use kvsim_sim::api::ClusterSettings;
+    use kvsim_sim::api::ClusterConfig;
 
     use super::*;
     use crate::server::node::NodeFlags;
@@ -313,7 +298,7 @@ mod tests {
                 NodeFlags { port: 1, id: None, join: None, advertise: None },
                 Some(directory.path().into()),
             );
-            let config = ClusterSettings::default();
+            let config = ClusterConfig::default();
             let settings =
                 NodeSettings { flags, data_dir, replicas: None, vnodes: None, config, is_alone };
             let dir = NodeDir::open(&settings, None).unwrap();

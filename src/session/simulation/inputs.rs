@@ -97,7 +97,7 @@ pub fn reopen(input: Option<KeptInput>) -> io::Result<InputFile> {
 impl Read for KeptInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         // Suppose that a `load` failed halfway, so only half of its file was kept. A replay on
-        // another ring may get further, and must not take the end of the copy for that of the file.
+        // another shape may get further, and must not take the copy's end for that of the file.
         if self.bytes.remaining() == 0 && !self.reached_end {
             return Err(not_kept());
         }

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
-use kvsim_sim::api::{RequestOptions, Spoils};
+use kvsim_sim::api::{ClusterConfig, RequestOptions, Spoils};
 
 use super::inputs::{Inputs, KeptInput};
 use super::narration::Narration;
@@ -70,8 +70,9 @@ pub enum Action {
     ReadAll(RequestOptions),
     /// Spoils the transaction that a refused command belonged to, so that it cannot commit.
     Spoil(LostStep),
-    /// `config vnodes`. The last of these decides the ring of the whole replay.
-    SetVnodes(u16),
+    /// A change of shape, such as `config replicas 5`, with the configuration that results. The
+    /// whole replay starts with that of the last such entry.
+    Reshape(Rc<ClusterConfig>),
 }
 
 /// The point at which a command ends early.
@@ -83,7 +84,7 @@ pub enum Stop {
     After(Duration),
 }
 
-/// The effects of running an entry. A replay on another ring may give it another outcome.
+/// The effects of running an entry. A replay on another shape may give it another outcome.
 #[derive(Clone, Copy, Default)]
 pub struct Outcome {
     pub began: Time,
@@ -96,18 +97,19 @@ pub struct Outcome {
     pub fingerprint: Option<Fingerprint>,
 }
 
-/// The hash of all simulated events up to the end of an entry. A replay on the same ring must reach
-/// the same hash.
+/// The hash of all simulated events up to the end of an entry. A replay that starts with the same
+/// configuration must reach the same hash.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Fingerprint {
-    pub ring: RingShape,
+    /// The hash of the configuration that the cluster started with.
+    pub start_hash: u64,
     pub event_hash: u64,
 }
 
 /// The extent of an entry's effects. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Impact {
-    /// No effect, as with an inspection. A replay skips the entry, unless it uses another ring or
+    /// No effect, as with an inspection. A replay skips the entry, unless it uses another shape or
     /// makes a recording for the page.
     #[default]
     None,
@@ -121,7 +123,7 @@ pub enum Impact {
     Change,
 }
 
-/// The part of a result that should not depend on the ring. A replay on another ring compares it,
+/// The part of a result that should not depend on the shape. A replay on another shape compares it,
 /// to tell the user which results differ.
 #[derive(Clone, Copy, PartialEq, Default)]
 pub struct ResultDigest {
@@ -129,13 +131,6 @@ pub struct ResultDigest {
     pub code: Option<ErrorCode>,
     /// The hash of the values that were read or computed.
     pub values: u64,
-}
-
-/// The settings that decide where keys go.
-#[derive(Clone, Copy, PartialEq)]
-pub struct RingShape {
-    pub vnodes: u16,
-    pub replicas: u8,
 }
 
 impl Journal {
@@ -272,16 +267,16 @@ impl Entry {
     }
 
     /// Returns the time at which `goto` stopped the entry. Returns `None` if it finished before its
-    /// stop, as it may in a replay on another ring.
+    /// stop, as it may in a replay on another shape.
     pub fn stopped_at(&self) -> Option<Time> {
         let Outcome { began, ended, .. } = self.outcome;
         let is_stopped = self.stop == Some(Stop::After(ended.since(began)));
         if is_stopped { Some(ended) } else { None }
     }
 
-    /// Returns the number that `config vnodes` has set, if this entry is that command.
-    pub fn vnodes(&self) -> Option<u16> {
-        if let Action::SetVnodes(vnodes) = self.action { Some(vnodes) } else { None }
+    /// Returns the configuration that results from this entry, if it is a change of shape.
+    pub fn shape(&self) -> Option<&ClusterConfig> {
+        if let Action::Reshape(config) = &self.action { Some(config) } else { None }
     }
 
     fn bytes(&self) -> usize {

@@ -16,19 +16,21 @@
 use std::hash::{Hash, Hasher};
 use std::iter;
 use std::path::Path;
+use std::rc::Rc;
 
 use kvsim_core::types::{ErrorCode, Level, Time};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::inputs;
-use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, RingShape, Stop};
+use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::files::OpenFn;
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
 use crate::command::numbers::plural;
 use crate::command::response::{PutResponse, TransactionResponse};
+use crate::command::settings;
 use crate::command::{
     self, Command, CommandError, CommandResult, Effect, Hints, ProgressFn, Response, UsageError,
 };
@@ -39,6 +41,9 @@ use crate::session::{CtrlC, verdict};
 /// The state that a replay rebuilds.
 pub struct Player {
     pub cluster: Cluster,
+    /// The configuration that the cluster started with, and a hash of its settings.
+    pub start: Rc<ClusterConfig>,
+    pub start_hash: u64,
     /// The picture that `save FILE.svg` writes. Updated only while the cluster is recording.
     pub picture: Picture,
     /// The notes and the results of background work that the user has not been shown yet.
@@ -70,12 +75,17 @@ impl Player {
         if is_recording {
             cluster.records().start_recording();
         }
-        Ok((Player { cluster, picture: Picture::Ring(None), reports: Vec::new() }, opened))
-    }
 
-    pub fn ring(&self) -> RingShape {
-        let &ClusterConfig { vnodes, replicas, .. } = self.cluster.config();
-        RingShape { vnodes, replicas }
+        let start = Rc::new(cluster.config().clone());
+        let flags = settings::flags(settings::difference(&settings::defaults(), &start));
+        let player = Player {
+            cluster,
+            start,
+            start_hash: xxh3_64(flags.as_bytes()),
+            picture: Picture::Ring(None),
+            reports: Vec::new(),
+        };
+        Ok((player, opened))
     }
 
     /// Runs the action of an entry, and sets its outcome.
@@ -106,7 +116,7 @@ impl Player {
                     Some(_) => Impact::Attempt,
                 }
             }
-            Action::SetVnodes(_) => Impact::Change,
+            Action::Reshape(_) => Impact::Change,
             Action::Nothing | Action::Execute(..) => Impact::None,
         };
         self.end(entry, None);
@@ -235,7 +245,7 @@ impl Player {
         self.cluster.session().begin_command(None);
         entry.outcome.ended = self.cluster.now();
         let event_hash = self.cluster.inspect().event_hash();
-        entry.outcome.fingerprint = Some(Fingerprint { ring: self.ring(), event_hash });
+        entry.outcome.fingerprint = Some(Fingerprint { start_hash: self.start_hash, event_hash });
 
         let reports = self.take_ended();
         if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
@@ -371,7 +381,7 @@ fn impact_of_result(effect: Effect, result: &CommandResult, has_advanced: bool) 
     }
 }
 
-/// Summarises a result, so that a replay on another ring can report what differs.
+/// Summarises a result, so that a replay on another shape can report what differs.
 fn digest(result: &CommandResult) -> ResultDigest {
     let response = match result {
         Ok(response) => response,

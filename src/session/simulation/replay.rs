@@ -1,9 +1,9 @@
 //! Rebuilds a cluster by running the entries of the [journal](super::journal) again.
 //!
 //! A run is determined by its seed, initial files and commands. An entry that has run has a
-//! *fingerprint*: the hash of all events up to its end, and the ring's settings. The replay must
-//! reach the same hash. If the ring's settings have changed, as after `config vnodes`, that check
-//! is skipped, and the entries get new outcomes.
+//! *fingerprint*: the hash of all events up to its end, and of the configuration at the start. The
+//! replay must reach the same hash. If the configuration has changed, as after `config replicas 5`,
+//! that check is skipped, and the entries get new outcomes.
 
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
@@ -47,9 +47,10 @@ pub fn replay(
 
     for entry in entries {
         let expected = entry.outcome.fingerprint;
-        let is_same_ring = expected.is_some_and(|expected| expected.ring == player.ring());
+        let is_same_shape =
+            expected.is_some_and(|expected| expected.start_hash == player.start_hash);
         // A command that changed nothing matters only to a recording.
-        if is_same_ring && entry.outcome.impact == Impact::None && !is_recording {
+        if is_same_shape && entry.outcome.impact == Impact::None && !is_recording {
             continue;
         }
 
@@ -58,7 +59,7 @@ pub fn replay(
         player.reports.clear();
         check_interrupt(interrupt)?;
 
-        if is_same_ring && entry.outcome.fingerprint != expected {
+        if is_same_shape && entry.outcome.fingerprint != expected {
             let why =
                 format!("`{}` has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));

@@ -1,7 +1,7 @@
 //! Writes the [journal](super::journal) of a session as a script, for `save FILE.kvsim`:
 //!
 //! ```text
-//! # with: --nodes 3 --replicas 3 --vnodes 128 --seed 7
+//! # with: --nodes 5 --seed 7
 //! put apple red
 //! kill node1
 //! get apple
@@ -14,7 +14,6 @@
 use std::collections::BTreeSet;
 
 use kvsim_core::ring::{Member, has_zones};
-use kvsim_core::types::Levels;
 use kvsim_sim::api::Spoils;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::zone_layout::ZoneLayout;
@@ -22,48 +21,31 @@ use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
 use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, Stop};
-use crate::command::capacity_flags::CapacityFlags;
-use crate::command::escape;
 use crate::command::numbers::duration_literal;
+use crate::command::{escape, settings};
 use crate::session::save::SavedScript;
 
 /// Returns the script that repeats the session up to its current state, without undone commands.
 pub fn write(simulation: &Simulation) -> SavedScript {
     let Simulation { initial_config, recovered_members, journal, player, .. } = simulation;
-    let mut caveats = flag_caveats(initial_config);
-    caveats.extend(session_caveats(simulation));
+    let mut caveats: BTreeSet<_> = session_caveats(simulation).into_iter().collect();
     let mut text = if has_zones(recovered_members) {
         header_with_joins(initial_config, recovered_members)
     } else {
         header(initial_config)
     };
 
-    // Write a line per statement, and track the `vnodes` that the script has at that line.
-    let mut vnodes = initial_config.vnodes;
-    for entry in journal.past() {
+    for entry in script_order(journal.past()) {
         let Some(typed) = &entry.typed else { continue };
         let Some(line) = line(entry) else { continue };
         caveats.extend(caveat(entry));
-        if let Some(new_vnodes) = entry.vnodes() {
-            vnodes = new_vnodes;
-        }
 
         let comment = typed.comment;
-        let Some(time) = entry.stopped_at() else {
-            text += &format!("{line}{comment}\n");
-            continue;
-        };
-
-        // `goto` stopped this command halfway, so the script runs it and then goes back to that
-        // time. But `config vnodes` replays the whole session on another ring, which changes its
-        // timing, and the time is from the last replay. So first switch to the session's final
-        // `vnodes`.
-        if vnodes != player.ring().vnodes {
-            vnodes = player.ring().vnodes;
-            text += &format!("config vnodes {vnodes}{comment}\n");
+        text += &format!("{line}{comment}\n");
+        // `goto` stopped this command halfway, so the script goes back to that time.
+        if let Some(time) = entry.stopped_at() {
+            text += &format!("goto {}{comment}\n", duration_literal(time.since_start()));
         }
-        let time = duration_literal(time.since_start());
-        text += &format!("{line}{comment}\ngoto {time}{comment}\n");
     }
 
     text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));
@@ -71,9 +53,23 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     SavedScript { text, caveats: caveats.into_iter().collect() }
 }
 
+/// Moves every later change of shape before the first command that `goto` has stopped. The time of
+/// that stop is from the last replay, and would be a different point on any other shape.
+fn script_order<'a>(past: impl Iterator<Item = &'a Entry>) -> Vec<&'a Entry> {
+    let mut entries: Vec<_> = past.collect();
+    if let Some(first_stopped) = entries.iter().position(|entry| entry.stopped_at().is_some()) {
+        // The sort is stable.
+        entries[first_stopped..].sort_by_key(|entry| entry.shape().is_none());
+    }
+    entries
+}
+
 /// Returns the reasons why the session as a whole cannot be reproduced.
 fn session_caveats(simulation: &Simulation) -> Vec<String> {
     let mut caveats = Vec::new();
+    if let latency @ Latency::Measured { .. } = &simulation.initial_config.latency {
+        caveats.push(format!("the script needs the file of `--latency {latency}`"));
+    }
     if let Some(directory) = &simulation.directory {
         if !directory.is_new() {
             let caveat = "the script is not a backup, because it lacks the keys that the data \
@@ -107,7 +103,7 @@ fn line(entry: &Entry) -> Option<String> {
     }
     match &entry.action {
         Action::Nothing => None,
-        Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => {
+        Action::Execute(..) | Action::ReadAll(_) | Action::Reshape(_) => {
             Some(entry.text().to_owned())
         }
         Action::Spoil(step) => {
@@ -142,27 +138,10 @@ fn caveat(entry: &Entry) -> Option<String> {
     Some(format!("`{}` {problem}", entry.text()))
 }
 
-/// Returns the `# with:` line for `config`, and a `consistency` command if one is needed.
+/// Returns the `# with:` line for `config`, unless all its settings have their defaults.
 fn header(config: &ClusterConfig) -> String {
-    let ClusterConfig { nodes, replicas, vnodes, seed, levels: Levels { read, write }, .. } =
-        config;
-    let defaults = ClusterConfig::default();
-    let mut text =
-        format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
-    if config.zones != defaults.zones {
-        text += &format!(" --zones {}", config.zones);
-    }
-    if config.latency != defaults.latency {
-        text += &format!(" --latency {}", config.latency);
-    }
-    for setting in super::stored_settings::non_default(config) {
-        text += &format!(" --{setting}");
-    }
-    text += &format!("{}\n", CapacityFlags::from_config(config));
-    if config.levels != defaults.levels {
-        text += &format!("consistency --read {} --write {}\n", read.name(), write.name());
-    }
-    text
+    let flags = settings::flags(settings::difference(&settings::defaults(), config));
+    if flags.is_empty() { flags } else { format!("# with: {flags}\n") }
 }
 
 /// Returns the header of an empty cluster, and an `addnode` for each of the `members`. A data
@@ -178,28 +157,4 @@ fn header_with_joins(config: &ClusterConfig, members: &[Member]) -> String {
         text.push('\n');
     }
     text
-}
-
-/// Returns a caveat for the settings that the header cannot fully express.
-fn flag_caveats(config: &ClusterConfig) -> BTreeSet<String> {
-    let defaults = ClusterConfig::default();
-    let mut flags = String::new();
-    if config.timeout != defaults.timeout {
-        flags += &format!(" --timeout {}us", config.timeout.as_micros());
-    }
-    if config.max_value != defaults.max_value {
-        flags += &format!(" --max-value {}", config.max_value);
-    }
-
-    let mut caveats = BTreeSet::new();
-    if !flags.is_empty() {
-        caveats.insert(format!(
-            "the script cannot hold some flags, so run it with `{}`",
-            flags.trim_start()
-        ));
-    }
-    if matches!(config.latency, Latency::Measured { .. }) {
-        caveats.insert(format!("the script needs the file of `--latency {}`", config.latency));
-    }
-    caveats
 }

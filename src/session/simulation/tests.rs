@@ -27,13 +27,8 @@ impl World {
     fn open(directory: Option<DataDir>) -> World {
         // Small segments make the nodes compact their WALs.
         let test_options = TestOptions { segment_bytes: 16 << 10, ..TestOptions::default() };
-        let config = ClusterConfig { vnodes: 16, ..ClusterConfig::default() };
-        let options = SimulationOptions {
-            config,
-            test_options,
-            nodes: Some(4),
-            ..SimulationOptions::default()
-        };
+        let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
+        let options = SimulationOptions { test_options, ..SimulationOptions::new(config) };
         World {
             simulation: Simulation::open(&options, directory, false, CtrlC::default()).unwrap().0,
             ended: Vec::new(),
@@ -440,7 +435,9 @@ fn replay_reads_each_version_of_a_file() {
 
     assert!(world.simulation.export(&mut NoProgress).is_ok());
     let replayed = world.run("config vnodes 4").unwrap();
-    assert!(matches!(replayed, Response::Replayed { change, .. } if change.notes.is_empty()));
+    assert!(
+        matches!(replayed, Response::Replayed { change, .. } if change.effects.notes.is_empty())
+    );
 }
 
 #[test]

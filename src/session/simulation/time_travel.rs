@@ -1,4 +1,5 @@
-//! Time travel: `back`, `goto`, `redo` and `config vnodes`.
+//! Time travel: `back`, `goto`, `redo`, and changes of the cluster's shape, such as
+//! `config replicas 5`.
 //!
 //! Nothing is ever reversed. Each command chooses a list of entries from the
 //! [journal](super::journal), and [`Simulation::rebuild`] replays that list on a new cluster. The
@@ -25,17 +26,16 @@ use std::iter;
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::api::{Setting, SettingChange};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::Simulation;
 use super::journal::{
-    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, command_texts,
-    missing_commands,
+    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, Stop, command_texts, missing_commands,
 };
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
-use crate::command::response::Direction;
+use crate::command::response::{Direction, SettingChange};
+use crate::command::settings::{self, Change, Override};
 use crate::command::{CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::{NoProgress, Progress};
 
@@ -244,44 +244,24 @@ impl Simulation {
         Ok(has_changed)
     }
 
-    /// `config vnodes`: replays the session with another number of virtual nodes. The caller adds
-    /// the command to the journal, where [`Self::config_for`] finds it and `back` can undo it.
-    pub(super) fn set_vnodes(&mut self, vnodes: u16, progress: &mut dyn Progress) -> CommandResult {
-        let old = self.player.ring();
+    /// Replays the session on a cluster of another shape. The caller adds the command to the
+    /// journal, where [`Self::config_for`] finds it and `back` can undo it.
+    pub(super) fn reshape(
+        &mut self,
+        change: &Override,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
+        let config = change.apply(&self.player.start).map_err(UsageError::from)?;
+        let mut report = SettingChange::new(change.setting, &self.player.start, &config);
         let share_before = largest_share(self.cluster());
-        let mut change = SettingChange::new(Setting::Vnodes(old.vnodes), Setting::Vnodes(vnodes));
-        change.notes = self.replay_on(RingShape { vnodes, ..old }, progress)?;
+        report.effects.notes = self.replay_on(config, progress)?;
 
-        let replayed = self.journal.past().filter(|entry| entry.vnodes().is_none());
-        let commands = command_texts(replayed).len();
+        let replayed = self.journal.past().filter(|entry| entry.shape().is_none());
         Ok(Response::Replayed {
-            change,
-            commands,
+            change: report,
+            commands: command_texts(replayed).len(),
             largest_share: [share_before, largest_share(self.cluster())],
         })
-    }
-
-    /// Replays the session on the ring of the page's sliders. Unlike `config vnodes`, this changes
-    /// the initial configuration, as if kvsim had been started with that ring. Returns notes on the
-    /// results that differ.
-    pub fn restart_with(&mut self, vnodes: u16, replicas: u8) -> Result<Vec<String>, CommandError> {
-        self.stop_time();
-        let mut notes = self.replay_on(RingShape { vnodes, replicas }, &mut NoProgress)?;
-        self.initial_config = ClusterConfig { vnodes, replicas, ..self.initial_config.clone() };
-
-        if let Some(undone) = self.journal.describe_undone() {
-            notes.push(format!("this discards {undone}"));
-        }
-        self.journal.discard_undone();
-
-        // Otherwise an earlier `config vnodes` would decide the ring of the next replay.
-        if self.config_for(self.journal.done()).vnodes != vnodes {
-            self.add(Entry::new(
-                format!("config vnodes {vnodes}").into(),
-                Action::SetVnodes(vnodes),
-            ));
-        }
-        Ok(notes)
     }
 
     /// Returns a copy of the past. Fails if the journal has not kept all that a replay needs.
@@ -298,12 +278,10 @@ impl Simulation {
         Ok(self.journal.past().cloned().collect())
     }
 
-    /// Returns the configuration with which a replay of `past` starts. The last `config vnodes` in
+    /// Returns the configuration with which a replay of `past` starts. The last change of shape in
     /// `past` applies from the very beginning.
     pub(super) fn config_for(&self, past: &[Entry]) -> ClusterConfig {
-        let vnodes =
-            past.iter().rev().find_map(Entry::vnodes).unwrap_or(self.initial_config.vnodes);
-        ClusterConfig { vnodes, ..self.initial_config.clone() }
+        past.iter().rev().find_map(Entry::shape).unwrap_or(&self.initial_config).clone()
     }
 
     /// Returns the earliest time that `goto` can reach.
@@ -335,10 +313,10 @@ impl Simulation {
         let kept_count = ended_count.max(self.journal.checkpoint());
         let Some(undone @ [first_undone, ..]) = past.get(kept_count..) else { return Ok(false) };
 
-        // Undoing a `config vnodes` would replay the past on another ring, where commands take
-        // different times and `time` is a different point. So a copy of the last one stays.
-        let vnodes_copy =
-            undone.iter().rfind(|entry| entry.vnodes().is_some()).map(Entry::without_outcome);
+        // Undoing a change of shape would replay the past on another cluster, where commands take
+        // different times and `time` is a different point. So copies of those changes stay.
+        let shape_copies =
+            undone.iter().filter(|entry| entry.shape().is_some()).map(Entry::without_outcome);
 
         // Try to stop the command that was running at `time`. If it cannot stop, undo all of it.
         let began = first_undone.outcome.began;
@@ -346,14 +324,14 @@ impl Simulation {
         if was_running {
             let stop = Some(Stop::After(time.since(began)));
             let stopped_copy = Entry { stop, ..first_undone.without_outcome() };
-            let copies = iter::once(stopped_copy).chain(vnodes_copy.clone());
+            let copies = iter::once(stopped_copy).chain(shape_copies.clone());
             match self.undo(past, kept_count, copies, progress) {
                 Ok(()) => return Ok(true),
                 Err(ReplayError::CannotStop) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.undo(past, kept_count, vnodes_copy, progress)?;
+        self.undo(past, kept_count, shape_copies, progress)?;
         Ok(true)
     }
 
@@ -382,18 +360,20 @@ impl Simulation {
         self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
     }
 
-    /// Replays the past on another ring. Returns a note on each command whose result differs.
+    /// Replays the past on a cluster that starts with `config`. Returns a note on each command whose
+    /// result differs.
     fn replay_on(
         &mut self,
-        ring: RingShape,
+        config: ClusterConfig,
         progress: &mut dyn Progress,
     ) -> Result<Vec<String>, CommandError> {
-        let RingShape { vnodes, replicas } = ring;
-        let refusal = |error: ReplayError| error.trying_to("replay the session on another ring");
+        let refusal = |error: ReplayError| error.trying_to("replay the session on another cluster");
         if self.directory.is_some() {
-            let remedy = format!(
-                "type `exit`, then run `kvsim --ephemeral --vnodes {vnodes} --replicas {replicas}`"
-            );
+            let defaults = settings::defaults();
+            let shape = settings::difference(&defaults, &config)
+                .filter(|(setting, _)| setting.change == Change::Replay);
+            let remedy =
+                format!("type `exit`, then run `kvsim --ephemeral {}`", settings::flags(shape));
             return Err(refusal(ReplayError::impossible(
                 "a data directory keeps its ring",
                 remedy,
@@ -402,7 +382,6 @@ impl Simulation {
 
         let past = self.replayable_past().map_err(refusal)?;
         let old_results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
-        let config = ClusterConfig { vnodes, replicas, ..self.initial_config.clone() };
         self.rebuild(config, self.journal.cursor(), past, progress).map_err(refusal)?;
 
         let mut differences =
@@ -481,7 +460,7 @@ fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
         None if old.has_failed => "it succeeds".to_owned(),
         None => "it returns another value".to_owned(),
     };
-    Some(format!("`{}` has a different result on this ring: {how}", entry.short_text()))
+    Some(format!("`{}` has a different result on this cluster: {how}", entry.short_text()))
 }
 
 fn largest_share(cluster: &Cluster) -> f64 {

@@ -1,16 +1,22 @@
 //! The configuration of a cluster.
 
 use kvsim_core::protocol::hints::HintOptions;
-use kvsim_core::ring::Zone;
-use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, Levels, MAX_REPLICAS, MAX_VNODES, named_enum};
+use kvsim_core::protocol::operation::WIDEN_AFTER;
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::store::StoreOptions;
+use kvsim_core::storage::wal::{SyncPolicy, WalOptions};
+use kvsim_core::types::{
+    DEFAULT_MAX_VALUE, DEFAULT_REPLICAS, DEFAULT_VNODES, Duration, Level, Levels, MAX_REPLICAS,
+    MAX_VNODES, named_enum,
+};
 
+use super::Error;
 use super::latency::Latency;
 use super::zone_layout::ZoneLayout;
-use super::{ClusterSettings, Error, Setting, SettingName};
 
-/// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
-#[derive(Clone, Debug)]
+/// The settings of a cluster. A real node takes the same ones, and ignores those that describe the
+/// simulated world.
+#[derive(Clone, PartialEq, Debug)]
 pub struct ClusterConfig {
     /// The replication factor, from 1 to `MAX_REPLICAS`.
     pub replicas: u8,
@@ -49,18 +55,17 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> ClusterConfig {
-        let shared = ClusterSettings::default();
         ClusterConfig {
-            replicas: shared.replicas,
-            vnodes: shared.vnodes,
-            cache_entries: shared.cache_entries,
-            sync: shared.sync,
-            levels: shared.levels,
-            timeout: shared.timeout,
-            max_value: shared.max_value,
-            recover_prefix: shared.recover_prefix,
-            hints: shared.hints,
-            hedge: shared.hedge,
+            replicas: DEFAULT_REPLICAS,
+            vnodes: DEFAULT_VNODES,
+            cache_entries: 1_000,
+            sync: SyncPolicy::Interval,
+            levels: Levels::both(Level::Quorum),
+            timeout: Duration::SECOND,
+            max_value: DEFAULT_MAX_VALUE,
+            recover_prefix: false,
+            hints: HintOptions::default(),
+            hedge: Some(WIDEN_AFTER),
             nodes: 0,
             zones: ZoneLayout::default(),
             seed: 1,
@@ -72,13 +77,22 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
+    /// Returns the options of a node's store, whose table has this many `shards`.
+    pub fn store_options(&self, shards: usize) -> StoreOptions {
+        let wal = WalOptions {
+            sync: self.sync,
+            recover_prefix: self.recover_prefix,
+            ..WalOptions::default()
+        };
+        StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards }
+    }
+
     /// Fails if the ring's settings are out of range, because a node could not read such a topology
     /// back from its WAL.
     pub(crate) fn validate(&self) -> Result<(), Error> {
         let settings = [
             ("replicas", self.replicas.into(), MAX_REPLICAS),
             ("vnodes", self.vnodes.into(), MAX_VNODES.into()),
-            ("zones", self.zones.count(), Zone::LETTERS),
         ];
         for (setting, value, max) in settings {
             if !(1..=max).contains(&value) {
@@ -87,38 +101,15 @@ impl ClusterConfig {
         }
         Ok(())
     }
+}
 
-    /// Returns the current value of a setting.
-    pub fn setting(&self, name: SettingName) -> Setting {
-        // With unlimited capacity, `queue` and `shed` show their defaults. The rate of 1 is unused.
-        let capacity = self.capacity.unwrap_or(Capacity::new(1));
-        match name {
-            SettingName::CacheEntries => Setting::CacheEntries(self.cache_entries),
-            SettingName::Sync => Setting::Sync(self.sync),
-            SettingName::Capacity => Setting::Capacity(self.capacity.map(|capacity| capacity.rate)),
-            SettingName::Queue => Setting::Queue(capacity.queue),
-            SettingName::Shed => Setting::Shed(capacity.shed),
-            SettingName::Hedge => Setting::Hedge(self.hedge),
-            SettingName::Timeout => Setting::Timeout(self.timeout),
-            SettingName::Vnodes => Setting::Vnodes(self.vnodes),
-        }
-    }
-
-    /// Returns the settings shared with live nodes.
-    pub fn settings(&self) -> ClusterSettings {
-        ClusterSettings {
-            replicas: self.replicas,
-            vnodes: self.vnodes,
-            cache_entries: self.cache_entries,
-            sync: self.sync,
-            levels: self.levels,
-            timeout: self.timeout,
-            max_value: self.max_value,
-            recover_prefix: self.recover_prefix,
-            hints: self.hints,
-            hedge: self.hedge,
-        }
-    }
+/// The side effects of changing the settings of a running cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigEffects {
+    /// The number of values that the caches of all nodes have evicted.
+    pub evicted: u64,
+    /// Notes for the user, as complete sentences.
+    pub notes: Vec<String>,
 }
 
 /// The processing capacity of each simulated node.

@@ -16,6 +16,12 @@ pub enum ZoneLayout {
 }
 
 impl ZoneLayout {
+    /// Returns the layout with as many zones as `members` have, of the same sizes.
+    pub(crate) fn from_members(members: &[Member]) -> ZoneLayout {
+        let sizes: Vec<usize> = zone_sizes(members).into_values().collect();
+        if sizes.len() > 1 { ZoneLayout::Sizes(sizes) } else { ZoneLayout::default() }
+    }
+
     /// Returns the number of zones.
     pub fn count(&self) -> usize {
         match self {

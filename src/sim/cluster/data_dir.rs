@@ -24,6 +24,7 @@ use kvsim_core::protocol::election::HardState;
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::protocol::witness::Witness;
 use kvsim_core::ring::Member;
+use kvsim_core::ring::Zone;
 use kvsim_core::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord, founding_voters};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{self, ClosedWals, IncompleteWals, Note, WalState};
@@ -204,6 +205,13 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
             least: 0,
             most: MAX_NODES,
         });
+    }
+
+    // Only these zones are named by letters. A recovered cluster may have more.
+    let zone_count = cluster.world.config.zones.count();
+    if !(1..=Zone::LETTERS).contains(&zone_count) {
+        let most = Zone::LETTERS;
+        return Err(Error::Setting { setting: "zones", given: zone_count, least: 1, most });
     }
 
     let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0)

@@ -12,7 +12,6 @@ use kvsim_core::protocol::ring_change::ChangeOutcome;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::prose::list;
 
-use super::Capacity;
 use super::admin::settle;
 use super::change::ChangeLog;
 use super::effects::Effects;
@@ -20,10 +19,9 @@ use super::interrupt::{InterruptState, ReplayPoint};
 use super::observers::Observers;
 use super::replies::Replies;
 use super::view::WorldView;
-use crate::api::backend::unsupported;
 use crate::api::{
-    Activity, AdminCommand, AdminResult, CheckReport, Error, OpReport, RequestSender, Setting,
-    SettingChange, StoppedRequest,
+    Activity, AdminCommand, AdminResult, Capacity, CheckReport, ClusterConfig, ConfigEffects,
+    Error, OpReport, RequestSender, StoppedRequest,
 };
 use crate::check::state::StateCheck;
 use crate::world::World;
@@ -126,59 +124,47 @@ impl SessionControl<'_> {
         self.world.sync_real_disk()
     }
 
-    /// Changes a setting. `queue` and `shed` have no effect unless the nodes have a capacity.
+    /// Replaces the configuration. The ring and the seed must stay as they are.
     ///
     /// A change applies at once to every node that is up, even if paused, and to nodes that start
     /// later. Requests in flight keep their timeout and hedge delay, and queued requests stay
     /// queued.
     ///
     /// # Errors
-    /// E147 for the virtual nodes, and the error of a real disk that cannot be synced. The setting
-    /// stays as it was.
-    pub fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
-        let mut change = SettingChange::new(self.world.config.setting(setting.name()), setting);
-        if change.old == setting {
-            return Ok(change);
+    /// The error of a real disk that cannot be synced. The configuration stays as it was.
+    pub fn configure(&mut self, new: ClusterConfig) -> Result<ConfigEffects, Error> {
+        let mut effects = ConfigEffects::default();
+        let old = self.world.config.clone();
+        if new == old {
+            return Ok(effects);
         }
 
-        let World { config, hosts, .. } = self.world;
-        match setting {
-            Setting::CacheEntries(entries) => {
-                config.cache_entries = entries;
-                change.evicted =
-                    hosts.nodes_mut().map(|node| node.set_cache_entries(entries) as u64).sum();
-            }
-            Setting::Sync(policy) => change.notes = set_sync(self.world, policy)?,
-            Setting::Capacity(None) => {
-                // `queue` and `shed` are part of the capacity, and are dropped with it.
-                if let Some(old) = config.capacity.take()
-                    && old != Capacity::new(old.rate)
-                {
-                    let note = "the other settings for busy nodes are back to their defaults";
-                    change.notes.push(note.to_owned());
-                }
-            }
-            Setting::Capacity(Some(rate)) => {
-                config.capacity.get_or_insert(Capacity::new(rate)).rate = rate
-            }
-            Setting::Queue(queue) => {
-                config.capacity = config.capacity.map(|old| Capacity { queue, ..old })
-            }
-            Setting::Shed(shed) => {
-                config.capacity = config.capacity.map(|old| Capacity { shed, ..old })
-            }
-            Setting::Hedge(hedge) => {
-                config.hedge = hedge;
-                hosts.nodes_mut().for_each(|node| node.set_hedge(hedge));
-            }
-            Setting::Timeout(timeout) => config.timeout = timeout,
-            Setting::Vnodes(_) => return Err(unsupported("a change of the virtual nodes")),
+        // Most settings are read from the configuration whenever they are needed. The nodes and
+        // the network have copies of these.
+        if new.sync != old.sync {
+            effects.notes = set_sync(self.world, new.sync)?;
         }
+        for node in self.world.hosts.nodes_mut() {
+            effects.evicted += node.set_cache_entries(new.cache_entries) as u64;
+            node.set_hedge(new.hedge);
+        }
+        if new.latency != old.latency {
+            effects.notes.extend(self.world.set_normal_latency(new.latency.clone()));
+        }
+
+        // `queue`, `shed` and others are parts of the capacity, and are dropped with it.
+        if let (Some(capacity), None) = (old.capacity, new.capacity)
+            && capacity != Capacity::new(capacity.rate)
+        {
+            let note = "the other settings for busy nodes are back to their defaults";
+            effects.notes.push(note.to_owned());
+        }
+        self.world.config = new;
 
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.on_configured(self.world);
         }
-        Ok(change)
+        Ok(effects)
     }
 }
 
@@ -187,7 +173,6 @@ impl SessionControl<'_> {
 fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error> {
     // Fsync the real files first: if the new policy is `never`, nothing will do so later.
     world.sync_real_disk()?;
-    world.config.sync = policy;
 
     let mut unsynced_names = Vec::new();
     let nodes: Vec<_> = world.hosts.ids().copied().collect();

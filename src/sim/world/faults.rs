@@ -318,6 +318,14 @@ impl World {
         self.note_fault_amount(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
     }
 
+    /// Sets the latency that messages have without a fault. Returns a note if a fault hides it.
+    pub(crate) fn set_normal_latency(&mut self, latency: Latency) -> Option<String> {
+        // Messages with the old latency are still under way, so the checkers' deadlines start anew.
+        self.faults.last_disruption = self.now;
+        let fault = self.network.set_default_latency(latency)?;
+        Some(format!("`latency {fault}` stays in effect until `heal`"))
+    }
+
     /// Replaces the latency of messages.
     pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
         self.network.set_latency(Some(latency.clone()));

@@ -24,10 +24,9 @@ use kvsim_core::protocol::witness::Witness;
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache};
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::directory::{self, Note};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
-use kvsim_core::storage::wal::{SyncPolicy, Wal, WalOptions};
+use kvsim_core::storage::wal::{SyncPolicy, Wal};
 use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
@@ -152,14 +151,9 @@ impl World {
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
-        let wal = WalOptions {
-            sync: self.config.sync,
-            segment_bytes: self.test_options.segment_bytes,
-            recover_prefix: self.config.recover_prefix,
-            ..WalOptions::default()
-        };
-        let cache = CacheLimit::Entries(self.config.cache_entries);
-        StoreOptions { wal, cache, shards: self.test_options.table_shards }
+        let mut options = self.config.store_options(self.test_options.table_shards);
+        options.wal.segment_bytes = self.test_options.segment_bytes;
+        options
     }
 
     pub(crate) fn empty_topology(&self) -> Arc<Topology> {

@@ -224,7 +224,17 @@ impl Network {
         self.corrupt.set_percent(percent.clamp(0.0, 100.0));
     }
 
-    /// Sets the delay distribution. `None` restores the initial one.
+    /// Sets the delay distribution without a fault. Returns that of the current fault, if any.
+    pub fn set_default_latency(&mut self, latency: Latency) -> Option<&Latency> {
+        self.default_latency = latency;
+        if self.has_latency_fault {
+            return Some(&self.latency);
+        }
+        self.set_latency(None);
+        None
+    }
+
+    /// Sets the delay distribution. `None` restores the default one.
     pub fn set_latency(&mut self, latency: Option<Latency>) {
         self.has_latency_fault = latency.is_some();
         self.latency = latency.unwrap_or_else(|| self.default_latency.clone());

@@ -76,12 +76,12 @@ fn wrong_program_arguments_exit_with_2() {
 #[test]
 fn wrong_capacity_flags_name_their_range() {
     for (arguments, said) in [
-        ("--capacity 0", "from 1 to 1M"),
-        ("--capacity 9 --service slow", "`fixed` or `exp`"),
+        ("--capacity 0", "from 1 to 1,000,000"),
+        ("--capacity 9 --service slow", "`fixed` and `exp`"),
         ("--capacity 9 --bandwidth 0MB/s", "at least `1KB/s`"),
-        ("--miss-cost 2s", "from `0ms` to `1s`"),
-        ("--capacity 9 --queue 0", "from 1 to 1M"),
-        ("--capacity 9 --shed 0s", "from `1us` to `1h`"),
+        ("--miss-cost 2s", "from `0s` to `1s`"),
+        ("--capacity 9 --queue 0", "from 1 to 1,000,000"),
+        ("--capacity 9 --shed 0s", "from `1us` to `3600s`"),
         ("--hedge never", "or `off`"),
         ("--shed 1s", "`--shed` needs a capacity"),
         ("--capacity 9 node 8080", "`node` does not take `--capacity`"),

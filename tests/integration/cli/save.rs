@@ -508,15 +508,8 @@ fn session_that_cannot_be_replayed_needs_the_flag() {
 fn save_notes_missing_script_inputs() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", "put a 1; dump a.tsv"]);
-    let (_, output) = run(
-        folder.path(),
-        &["--data-dir", "data", "--max-value", "99", "-c", "load a.tsv; save a.kvsim"],
-    );
-    for note in [
-        "lacks the keys that the data directory held",
-        "run it with `--max-value 99`\n",
-        "`load a.tsv` needs its file",
-    ] {
+    let (_, output) = run(folder.path(), &["--data-dir", "data", "-c", "load a.tsv; save a.kvsim"]);
+    for note in ["lacks the keys that the data directory held", "`load a.tsv` needs its file"] {
         assert!(output.contains(note), "{output}");
     }
 }
@@ -681,7 +674,7 @@ fn source_runs_in_current_session() {
     assert!(
         fs::read_to_string(folder.path().join("b.kvsim"))
             .unwrap()
-            .contains("\nput a 1\nget a\nput b 2\nget b\n#")
+            .starts_with("put a 1\nget a\nput b 2\nget b\n#")
     );
 }
 
@@ -706,8 +699,8 @@ fn recording_keeps_final_value_despite_sampling() {
 
 #[test]
 fn save_prefers_session_over_open_lesson() {
-    assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 7"]).0.contains("\nput mine 1\n#"));
-    assert!(saved("a.kvsim", &["-c", "lesson 7"]).0.contains("\nput apple red"));
+    assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 7"]).0.starts_with("put mine 1\n#"));
+    assert!(saved("a.kvsim", &["-c", "lesson 7"]).0.contains("put apple red"));
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn config_takes_the_values_of_flags() {
 #[test]
 fn invalid_setting_changes_nothing() {
     for line in
-        ["config nodes 5", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"]
+        ["config trust 1", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"]
     {
         let output = printed(&format!("{line}; back"), &[]);
         assert_eq!(output.matches("KV-E401").count(), 2, "{output}");
@@ -240,7 +240,7 @@ fn directory_keeps_its_ring() {
     let output =
         on_directory(folder.path(), "config vnodes 4; config vnodes", &["--replicas", "2"]);
     assert!(output.starts_with("vnodes 128\n"), "{output}");
-    assert!(output.contains("kvsim --ephemeral --vnodes 4 --replicas 2"), "{output}");
+    assert!(output.contains("kvsim --ephemeral --replicas 2 --vnodes 4"), "{output}");
 }
 
 #[test]

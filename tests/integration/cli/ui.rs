@@ -164,10 +164,7 @@ fn foreign_requests_and_file_commands_are_rejected() {
     assert_eq!(["NaN", "-1", "11"].map(|speed| ui.post("/speed", speed)), [400; 3]);
 
     let rings = [r#"{"vnodes":0,"replicas":1}"#, r#"{"vnodes":1,"replicas":8}"#, "{}"];
-    assert_eq!(
-        rings.map(|ring| [ui.post("/replay", ring), ui.post("/preview", ring)]),
-        [[400; 2]; 3]
-    );
+    assert_eq!(rings.map(|ring| ui.post("/preview", ring)), [400; 3]);
 
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
     assert_eq!(
@@ -282,7 +279,7 @@ fn sighup_saves_session() {
     super::hangup::undo_nohup();
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1");
-    assert!(ui.end_by(Signal::HUP, "a.kvsim").contains("\nput a 1\n"));
+    assert!(ui.end_by(Signal::HUP, "a.kvsim").contains("put a 1\n"));
 }
 
 #[test]
@@ -316,9 +313,7 @@ fn continued_session_saves_replayable_script() {
         "Continued from 2.000 s, and dropped 2 later commands."
     );
     assert_eq!(ui.run("put c 1; get c")["can_undo"], false);
-    assert!(
-        replayable_script(&mut ui).contains("\nput a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n")
-    );
+    assert!(replayable_script(&mut ui).contains("put a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n"));
 }
 
 #[test]
@@ -341,8 +336,8 @@ fn undo_restores_dropped_writes_in_data_directory() {
     ui.post("/continue", r#"{"commands": 0, "virtual_us": 0}"#);
     assert_ne!(ui.wait(|update| update["can_undo"] == true)["event_hash"], hash);
     ui.post("/undo", "");
-    // A data directory is never replayed in memory.
-    ui.post("/replay", r#"{"vnodes": 1, "replicas": 1}"#);
+    // The page cannot ask for the confirmation that a data directory needs.
+    ui.run("config replicas 1");
     assert_eq!(ui.run("nodes")["event_hash"], hash);
     ui.end("a.kvsim");
     kvsim(ui.folder.path()).args(["--data-dir", "data", "-c", "dump keys.tsv"]).assert().success();
@@ -379,14 +374,8 @@ fn command_stopped_at_its_end_is_replayable() {
 #[test]
 fn replay_names_a_different_result() {
     let mut ui = Ui::start(&[]);
-    ui.run("put a 1 --consistency three");
-    ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
-    let update = ui.wait(|update| update["notice"].is_string());
-    assert!(
-        update["notice"].to_string().contains("three` has a different result"),
-        "{}",
-        update["notice"]
-    );
+    ui.run("put a 1 --consistency three; config replicas 2");
+    assert_eq!(ui.count("three` has a different result"), 1);
 }
 
 #[test]
@@ -419,13 +408,13 @@ fn lesson_reports_choice_goals_and_progress() {
 fn replayed_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1; advance 9s; goto 1s; addnode node4");
-    ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
+    ui.run("config vnodes 4; config replicas 2");
     assert_eq!(
         ui.run("get a")["settings"],
         serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 })
     );
     let script = replayable_script(&mut ui);
-    assert!(script.contains("--replicas 2 --vnodes 4"), "{script}");
+    assert!(script.contains("config replicas 2\nadvance 9s"), "{script}");
     assert!(script.contains("9s\ngoto "), "{script}");
 }
 

@@ -9,12 +9,12 @@ use std::fs;
 use std::mem;
 use std::path::PathBuf;
 
-use kvsim::repl::{OutputFormat, SessionOptions};
+use kvsim::repl::SessionOptions;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::sessions::{MARK, parts};
+use super::sessions::{MARK, json_session, parts};
 use super::supply::Supply;
 
 /// The bytes choose one session in memory, or several on a data directory. After every command, the
@@ -87,12 +87,9 @@ struct Layout {
 impl Model {
     fn new(seed: u64, has_directory: bool) -> Model {
         let files = tempfile::tempdir().unwrap();
-        let options = SessionOptions {
-            config: ClusterConfig { vnodes: 16, seed, ..ClusterConfig::default() },
-            directory: has_directory.then(|| files.path().join("data")),
-            format: OutputFormat::Json,
-            ..SessionOptions::default()
-        };
+        let config = ClusterConfig { vnodes: 16, seed, ..ClusterConfig::default() };
+        let directory = has_directory.then(|| files.path().join("data"));
+        let options = SessionOptions { directory, ..json_session(3, config) };
         let settings = BTreeMap::from([
             ("vnodes", json!(16)),
             ("sync", json!("interval")),

@@ -8,7 +8,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 
 use super::scripts::{command, config};
-use super::sessions::{MARK, parts};
+use super::sessions::{MARK, json_session, parts};
 use super::supply::Supply;
 
 /// The bytes choose sessions without faults. After each command and each reopening, every key has
@@ -27,14 +27,8 @@ pub fn judge_copies(bytes: &[u8]) {
     let folder = tempfile::tempdir().unwrap();
     let config = config(&mut supply);
     let directory = supply.flag().then(|| folder.path().to_owned());
-    let nodes = Some(supply.one_of(&[3, 5, 1, 8]));
-    let mut options = SessionOptions {
-        config,
-        nodes,
-        directory,
-        format: OutputFormat::Json,
-        ..Default::default()
-    };
+    let nodes = supply.one_of(&[3, 5, 1, 8]);
+    let options = SessionOptions { directory, ..json_session(nodes, config) };
 
     let mut script = String::new();
     while !supply.is_empty() {
@@ -46,15 +40,17 @@ pub fn judge_copies(bytes: &[u8]) {
         let shows: Vec<_> = objects.iter().filter(|object| object["command"] == "show").collect();
         assert_eq!(shows.len(), session.matches("show").count(), "{story}");
         for show in shows {
-            let replicas =
-                show["nodes"].as_array().unwrap().len().min(options.config.replicas.into());
+            let replicas = show["nodes"]
+                .as_array()
+                .unwrap()
+                .len()
+                .min(options.simulation.config.replicas.into());
             assert_eq!(
                 show["copies"],
                 show["keys"].as_u64().unwrap() * replicas as u64,
                 "{show}\n{story}"
             );
         }
-        options.nodes = None;
     }
 }
 
@@ -74,15 +70,13 @@ pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     let mut supply = Supply(bytes);
     let config = config(&mut supply);
     let config = ClusterConfig { replicas: supply.one_of(&[3, 3, 2, 5]), ..config };
-    let nodes = Some(supply.one_of(&[3, 5]));
-    let options =
-        SessionOptions { config, nodes, format: OutputFormat::Json, ..Default::default() };
+    let options = json_session(supply.one_of(&[3, 5]), config);
 
     let mut script = String::new();
     while !supply.is_empty() {
         // Without an fsync for each write, the contract allows one power loss, while other replicas
         // exist.
-        let may_lose_power = options.config.sync == SyncPolicy::Always
+        let may_lose_power = options.simulation.config.sync == SyncPolicy::Always
             || !(script.contains("--power-loss") || script.contains("removenode"));
         let forms = if may_lose_power { FORMS } else { &FORMS[..FORMS.len() - 1] };
         let fault = command(supply.one_of(forms), &mut supply);
@@ -133,7 +127,7 @@ fn hints_unblock_a_restore_on_busy_nodes() {
 #[test]
 fn hints_outwait_a_slow_commit() {
     let config = ClusterConfig { sync: SyncPolicy::Always, ..Default::default() };
-    let options = SessionOptions { config, format: OutputFormat::Json, ..Default::default() };
+    let options = json_session(3, config);
     let script = "disk node1 slow; slow node1 10000x; put a 1; advance 10s; heal\n";
     follow_hints(script.to_owned(), "put a 2 --consistency all", &options, str::to_owned);
 }

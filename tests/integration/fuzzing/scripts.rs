@@ -10,6 +10,7 @@ use kvsim_core::types::MAX_REPLICAS;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 
+use super::sessions::json_session;
 use super::supply::Supply;
 
 /// The bytes choose a cluster and a script. Whatever the script does, it ends, every answer and
@@ -21,10 +22,7 @@ pub fn judge(bytes: &[u8]) {
     let nodes = supply.one_of(&[3, 1, 5, 0]);
     let script = script(&mut supply);
     let format = if supply.flag() { OutputFormat::Text } else { OutputFormat::Json };
-    runs(
-        &script,
-        &SessionOptions { config, nodes: Some(nodes), format, ..SessionOptions::default() },
-    );
+    runs(&script, &SessionOptions { format, ..json_session(nodes, config) });
 }
 
 /// Like [`judge`], for a script that was written down.

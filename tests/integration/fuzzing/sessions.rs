@@ -3,7 +3,7 @@
 //!
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
-use kvsim::repl::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
+use kvsim::repl::{LineSource, OutputFormat, Printer, SessionOptions, SimulationOptions, run_into};
 use kvsim_core::types::Duration;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
@@ -139,7 +139,7 @@ pub fn judge_redo(bytes: &[u8]) {
             object["code"] == "KV-E142" && !object.to_string().contains("earliest")
         };
         assert!(!trip.iter().any(is_failed_replay), "{trip:?}\n{options:?}\n{script}");
-        [rest, parts(EVERYTHING, &SessionOptions { nodes: None, ..options }).concat()].concat()
+        [rest, parts(EVERYTHING, &options).concat()].concat()
     };
     let expected = run("");
     for trip in [
@@ -171,13 +171,7 @@ pub fn judge_bank(bytes: &[u8]) {
     let config =
         ClusterConfig { vnodes: 8, seed: supply.byte().into(), ..ClusterConfig::default() };
     let directory = supply.flag().then(|| folder.path().to_owned());
-    let options = SessionOptions {
-        config,
-        nodes: Some(5),
-        directory,
-        format: OutputFormat::Json,
-        ..Default::default()
-    };
+    let options = SessionOptions { directory, ..json_session(5, config) };
 
     let mut script = String::new();
     while !supply.is_empty() {
@@ -208,12 +202,17 @@ pub fn judge_bank(bytes: &[u8]) {
     }
 }
 
+/// Returns the options of a session in memory, with JSON output.
+pub(super) fn json_session(nodes: usize, config: ClusterConfig) -> SessionOptions {
+    let simulation = SimulationOptions::new(ClusterConfig { nodes, ..config });
+    SessionOptions { simulation, format: OutputFormat::Json, ..SessionOptions::default() }
+}
+
 /// Short timeouts end commits in their middle, so that intents are left.
 fn options(supply: &mut Supply<'_>) -> SessionOptions {
     let timeout = Duration::from_millis(supply.one_of(&[1_000, 1_000, 4, 5, 6, 7, 12]));
     let config = ClusterConfig { timeout, ..config(supply) };
-    let nodes = Some(supply.one_of(&[3, 5]));
-    SessionOptions { config, nodes, format: OutputFormat::Json, ..SessionOptions::default() }
+    json_session(supply.one_of(&[3, 5]), config)
 }
 
 /// Runs a script, and returns its answers, errors and notes, cut at each [`MARK`].

@@ -22,7 +22,7 @@ export type Moved = { panels: Array<Panel> };
 export type OtherRing = { vnodes: number, replicas: number, key?: string };
 
 export type PageData = { "mode": "saved", recordings: Array<Recording>, layers: { [key in string]: Layer } }
-  | { "mode": "live", lessons: Array<ListedLesson>, opening: string }
+  | { "mode": "live", lessons: Array<ListedLesson>, opening: string, stops: { [key in string]: Array<string> } }
   | { "mode": "watch" }
   | { "mode": "findings" } & FindingsPage;
 

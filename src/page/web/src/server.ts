@@ -102,7 +102,7 @@ export async function ask<T>(path: string, body: string): Promise<T | undefined>
 /** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
 let queue: Promise<unknown> = Promise.resolve();
 
-function enqueue(path: string, body?: string | number | PastMoment | OtherRing) {
+function enqueue(path: string, body?: string | number | PastMoment) {
   queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
 }
 
@@ -162,9 +162,11 @@ export function undo() {
   afterUpdate.value = toEnd;
 }
 
-/** Runs the session again on a new cluster. */
-export function replay(vnodes: number, replicas: number, key = "") {
-  enqueue("/replay", { vnodes, replicas });
+/** Runs the `config` line of a slider, which replays the whole session on a new cluster. */
+export function replay(line: string, key = "") {
+  const { vnodes, replicas } = draft.value!;
+  history.push(line);
+  enqueue("/command", line);
   afterUpdate.value = () => {
     // The next drag may have begun meanwhile.
     if (draft.value?.vnodes === vnodes && draft.value.replicas === replicas) draft.value = preview.value = undefined;

@@ -241,13 +241,12 @@ pageTest("a slider previews while it is dragged, and then replays the session", 
   await skipTo(page, ".caption", "advance 1s");
   await drag(page, "virtual nodes", 0);
   await shows(page, ".caption h2", "With 1 virtual node per node and 3 replicas");
-  await shows(page, ".caption code", "kvsim ui --vnodes 1 --replicas 3");
+  await shows(page, ".caption code", "config vnodes 1");
   assert.deepEqual(await counts(page), expected);
   assert.equal(await page.locator(".arcs circle").count(), 5);
 
   await page.mouse.up();
-  await shows(page, ".notice", "Replayed on a new cluster");
-  await shows(page, ".caption", "advance 1s");
+  await shows(page, "body", "Each node has 1 virtual node (was 128)");
   assert.deepEqual(await counts(page), expected);
   await assertAccessible(page);
 });

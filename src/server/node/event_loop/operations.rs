@@ -15,7 +15,7 @@ use kvsim_core::protocol::transaction::Conclusion;
 use kvsim_core::types::{Duration, Entry, NodeId, Time};
 use kvsim_sim::api::stats::{OpStats, OpStatus};
 use kvsim_sim::api::{
-    ClusterSettings, Error, KeyRequest, OpReport, OperationKind, OperationMetrics, ReadReport,
+    ClusterConfig, Error, KeyRequest, OpReport, OperationKind, OperationMetrics, ReadReport,
     TransactionReport, WriteReport,
 };
 use tokio::sync::oneshot;
@@ -83,7 +83,7 @@ impl NodeLoop {
 
         // Fill in the defaults, and turn the TTL and the timeout into absolute times.
         let KeyRequest { key, action, options } = request;
-        let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
+        let ClusterConfig { levels, timeout: default_timeout, .. } = self.dir.settings.config;
         let default_level = if action.is_write() { levels.write } else { levels.read };
         let level = options.level.unwrap_or(default_level);
         let expires = options.ttl.map(|ttl| now.wall + ttl.into());

@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::Duration;
 use serde::{Serialize, Serializer};
 
@@ -90,10 +89,6 @@ pub(crate) fn latency<S: Serializer>(
 /// Writes a percentage as a number from 0 to 1.
 pub(crate) fn probability<S: Serializer>(percent: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(percent / 100.0)
-}
-
-pub(crate) fn sync<S: Serializer>(policy: &SyncPolicy, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(policy.name())
 }
 
 /// Writes an object with the number of hints that were created, ended in each way, and are pending.

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::command::capacity_flags::CapacityFlags;
 use kvsim::command::numbers::{counted, grouped, timespan};
 use kvsim::command::render::json::line as json_line;
 use kvsim::command::render::{TextWriter, diagram};
+use kvsim::command::settings::difference;
 use kvsim::command::wrap::fold;
 use kvsim::simulator::Violation;
 use kvsim_campaign::plan::{Mechanism, PlanStep, SeedPlan};
@@ -190,7 +190,9 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
             counted(others as u64, "other step")
         )
     });
-    let ClusterConfig { nodes, replicas, vnodes, sync, recover_prefix, .. } = small.config;
+    let ClusterConfig { nodes, replicas, vnodes, sync, seed, recover_prefix, .. } = small.config;
+    let described =
+        ClusterConfig { nodes, replicas, vnodes, sync, seed, ..ClusterConfig::default() };
     let nodes = counted(nodes as u64, "node");
     let cluster =
         format!("{nodes}, {replicas} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
@@ -200,8 +202,10 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         Some(Mechanism::ReadRepair | Mechanism::Repair) => ", without hints and periodic repair",
         None => "",
     };
-    let capacity = CapacityFlags::from_config(&small.config);
-    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{capacity}{only}"));
+    let others: String = difference(&described, &small.config)
+        .map(|(setting, value)| format!(" --{} {value}", setting.name))
+        .collect();
+    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{others}{only}"));
     page.line("");
 
     let planned = run

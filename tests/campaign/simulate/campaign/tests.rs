@@ -499,7 +499,7 @@ fn failure_report_matches_snapshot() {
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     to reproduce: cargo simulate --seed 5 --profile network --ops 30
     shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: \
-        3 nodes, 3 replicas, 8 vnodes per node, --sync never
+        3 nodes, 3 replicas, 8 vnodes per node, --sync never --cache-entries 3
 
             0 µs  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss

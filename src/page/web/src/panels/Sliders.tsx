@@ -1,16 +1,14 @@
 // The settings that can be dragged. The picture answers at once; kvsim gets them when the slider is let go.
 import { signal } from "@preact/signals";
 import { isOffered, spelledOut } from "../offers";
-import { cluster, lesson } from "../player";
+import { cluster, data, lesson } from "../player";
 import type { RingSettings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
 import { controls, gone, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
 import { words } from "./parts";
 
-const VNODES = [1, 2, 3, 4, 8, 16, 32, 64, 128, 256];
-const MAX_REPLICAS = 7;
-
+const stopsOf = (name: string) => (data.mode === "live" ? (data.stops[name] ?? []).map(Number) : []);
 const upTo = (most: number) => Array.from({ length: most }, (_, i) => i + 1);
 const nodes = () => Math.max(1, cluster.value.ring?.members.length ?? 0);
 /** The number of replicas that a key has. */
@@ -28,9 +26,9 @@ export function Sliders() {
   if (!hasVnodes && !hasQuorums) return null;
   return (
     <div class="settings" role="group" aria-label="Settings">
-      {hasVnodes && <Slider name="vnodes" label="virtual nodes" stops={VNODES} shown={shown} />}
+      {hasVnodes && <Slider name="vnodes" label="virtual nodes" stops={stopsOf("vnodes")} shown={shown} />}
       {!lesson.value && (
-        <Slider name="replicas" label="replicas" stops={upTo(Math.min(MAX_REPLICAS, nodes()))} shown={shown} />
+        <Slider name="replicas" label="replicas" stops={stopsOf("replicas").slice(0, nodes())} shown={shown} />
       )}
       {hasQuorums && (
         <>
@@ -100,14 +98,15 @@ function release() {
     : vnodes === settings.vnodes && replicas === settings.replicas;
   if (isSame) draft.value = preview.value = undefined;
   else if (isQuorumDraft.value || lesson.value) send(command());
-  else if (!keeps_data) replay(vnodes, replicas, wantedKey.value);
+  else if (!keeps_data) replay(command(), wantedKey.value);
 }
 
 /** Returns the command that the sliders stand for. */
 function command(): string {
   const settings = draft.value!;
-  if (!isQuorumDraft.value && lesson.value) return `config vnodes ${settings.vnodes}`;
-  if (!isQuorumDraft.value) return `kvsim ui --vnodes ${settings.vnodes} --replicas ${settings.replicas}`;
+  if (!isQuorumDraft.value && controls.value.keeps_data)
+    return `kvsim ui --vnodes ${settings.vnodes} --replicas ${settings.replicas}`;
+  if (!isQuorumDraft.value) return `config ${settings.dragged} ${settings[settings.dragged]}`;
   // A named level follows the number of replicas.
   const [value, count] = [settings[settings.dragged], holders(settings)];
   const level = value === 1 ? "one" : value === Math.floor(count / 2) + 1 ? "quorum" : value === count ? "all" : value;
