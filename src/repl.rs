@@ -368,7 +368,7 @@ impl Repl {
 
         // If the user has run commands on their own cluster, save that and not the open lesson.
         if let Some(simulation) = self.session.simulation()
-            && simulation.commands().next().is_some()
+            && simulation.has_run_commands()
         {
             self.lesson = None;
         }

@@ -53,10 +53,7 @@ pub trait Session {
         None
     }
 
-    /// Replaces the [roles] in a command that is about to run with the names of nodes.
-    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError>;
-
-    /// Executes a command that has passed all checks.
+    /// Executes a command that has passed all checks, after resolving its [roles].
     fn execute(
         &mut self,
         typed: Typed,
@@ -93,10 +90,7 @@ impl dyn Session + '_ {
     /// Runs a statement. A refused statement does not run: it returns its error, and
     /// [spoils](input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
-        input.check(|parsed, text| {
-            self.check_not_ambiguous(&parsed.command, text)?;
-            self.resolve_roles(&mut parsed.command)
-        });
+        input.check(|parsed, text| Ok(self.check_not_ambiguous(&parsed.command, text)?));
         let Input { typed, parsed } = input;
         let parsed = match parsed {
             Ok(parsed) => parsed,

@@ -18,6 +18,7 @@ use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, L
 
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
+use super::roles::Roles;
 use super::save::SaveTarget;
 use super::{Session, SessionKind, roles, verdict};
 use crate::command::grammar::{
@@ -33,13 +34,12 @@ use crate::engine::{EngineCluster, EngineKind, PutMode};
 /// A session on real processes: kvsim's own nodes, or another engine such as etcd.
 pub struct RealSession {
     cluster: EngineCluster,
-    /// The node that the [role](roles) `@last` names.
-    last_faulted: Option<String>,
+    roles: Roles,
 }
 
 impl RealSession {
     pub fn new(cluster: EngineCluster) -> RealSession {
-        RealSession { cluster, last_faulted: None }
+        RealSession { cluster, roles: Roles::default() }
     }
 }
 
@@ -58,21 +58,17 @@ impl Session for RealSession {
         &mut self.cluster
     }
 
-    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError> {
-        roles::resolve(command, &mut self.cluster, self.last_faulted.as_deref())?;
-        if let Some(name) = roles::faulted_node(command) {
-            self.last_faulted = Some(name);
-        }
-        Ok(())
-    }
-
     fn execute(
         &mut self,
         typed: Typed,
         parsed: ParsedCommand,
         progress: &mut dyn Progress,
     ) -> CommandResult {
-        let error = match run(&mut self.cluster, parsed.spec, parsed.command.clone(), progress) {
+        let result =
+            self.roles.run(&mut self.cluster, parsed.command.clone(), |cluster, command| {
+                run(cluster, parsed.spec, command, progress)
+            });
+        let error = match result {
             Ok(response) => return Ok(response),
             Err(error) if self.cluster.is_operator() => RealCluster::Nodes.refusal(&parsed, error),
             Err(error) => RealCluster::Engine(self.cluster.kind.name()).refusal(&parsed, error),

@@ -4,52 +4,83 @@
 //! - `@primary:KEY` and `@replica:KEY`: the first and the second replica of the key.
 //! - `@last`: the node of the last `kill`, `pause` or `partition`.
 //!
-//! A role is resolved just before its command runs. Node names never begin with `@`.
+//! A role is resolved each time that its command runs, because a replay on another shape may give
+//! it to another node. Node names never begin with `@`.
 
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
 use crate::command::grammar::FaultCommand;
-use crate::command::{Command, CommandBackend, CommandError, zone};
+use crate::command::{Command, CommandBackend, CommandError, CommandResult, zone};
 
-/// Replaces the roles in a command with names, and refuses a zone where it cannot be used.
-/// `last` is the node that `@last` names.
-pub fn resolve(
-    command: &mut Command,
-    backend: &mut dyn CommandBackend,
-    last: Option<&str>,
-) -> Result<(), CommandError> {
-    let accepts_zones = command.accepts_zones();
-    for name in command.nodes_mut() {
-        if name.starts_with('@') {
-            *name = resolve_role(name, backend, last)?;
-        }
-
-        if zone::named_by(name).is_some() {
-            if backend.simulator().is_none() {
-                return Err(zone::unsupported().into());
-            }
-            if !accepts_zones {
-                let message = format!("'{name}' is a zone, but this command needs a node");
-                return Err(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES).into());
-            }
-        } else if matches!(name.as_str(), "leader" | "primary" | "replica")
-            && !backend.node_names().contains(name)
-        {
-            // The user has probably left out the `@` of a role.
-            let unknown = Error::UnknownNode { label: name.clone(), known: Vec::new() };
-            return Err(unknown.diagnostic().hint(ROLES).into());
-        }
-    }
-    Ok(())
+/// The state that the roles of a session depend on, besides its cluster.
+#[derive(Default)]
+pub struct Roles {
+    /// The node that `@last` names.
+    last: Option<String>,
 }
 
-/// Returns true if a command names the role `@last`.
-pub fn names_last(command: &mut Command) -> bool {
-    command.nodes_mut().into_iter().any(|name| name == "@last")
+impl Roles {
+    /// Resolves the roles in `command`, and passes it to `execute`.
+    pub fn run<B: CommandBackend>(
+        &mut self,
+        backend: &mut B,
+        mut command: Command,
+        execute: impl FnOnce(&mut B, Command) -> CommandResult,
+    ) -> CommandResult {
+        self.resolve(&mut command, backend)?;
+        let faulted = faulted_node(&command);
+        let response = execute(backend, command)?;
+        // Only a success counts, because a replay may skip a command that was refused.
+        if faulted.is_some() {
+            self.last = faulted;
+        }
+        Ok(response)
+    }
+
+    /// Replaces the roles in a command with names, and refuses a zone where it cannot be used.
+    fn resolve(
+        &self,
+        command: &mut Command,
+        backend: &mut dyn CommandBackend,
+    ) -> Result<(), CommandError> {
+        let accepts_zones = command.accepts_zones();
+        for name in command.nodes_mut() {
+            self.resolve_name(name, backend)?;
+
+            if zone::named_by(name).is_some() {
+                if backend.simulator().is_none() {
+                    return Err(zone::unsupported().into());
+                }
+                if !accepts_zones {
+                    let message = format!("'{name}' is a zone, but this command needs a node");
+                    return Err(Diagnostic::new(ErrorCode::Usage, message).hint(ZONES).into());
+                }
+            } else if matches!(name.as_str(), "leader" | "primary" | "replica")
+                && !backend.node_names().contains(name)
+            {
+                // The user has probably left out the `@` of a role.
+                let unknown = Error::UnknownNode { label: name.clone(), known: Vec::new() };
+                return Err(unknown.diagnostic().hint(ROLES).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces `name` with the name of a node, if it is a role.
+    pub fn resolve_name(
+        &self,
+        name: &mut String,
+        backend: &mut dyn CommandBackend,
+    ) -> Result<(), CommandError> {
+        if name.starts_with('@') {
+            *name = resolve_role(name, backend, self.last.as_deref())?;
+        }
+        Ok(())
+    }
 }
 
 /// Returns the node that a `kill`, `pause` or `partition` names first.
-pub fn faulted_node(command: &Command) -> Option<String> {
+fn faulted_node(command: &Command) -> Option<String> {
     match command {
         Command::Fault(FaultCommand::Kill { name, .. } | FaultCommand::Pause { name }) => {
             Some(name.clone())

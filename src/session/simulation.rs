@@ -43,7 +43,7 @@ use self::replay::{ReplayError, replay};
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
-use super::{CtrlC, Session, SessionKind, roles};
+use super::{CtrlC, Session, SessionKind};
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
 use crate::command::settings::{self, Overrides};
@@ -153,12 +153,11 @@ impl Simulation {
         self.directory.as_ref().map(|directory| &*directory.path)
     }
 
-    /// Returns the commands that led to the current state, newest first, without inspections.
-    pub fn commands(&self) -> impl Iterator<Item = &Command> {
-        self.journal.past().rev().filter_map(|entry| match &entry.action {
-            Action::Execute(command, _) if entry.outcome.impact > Impact::None => Some(command),
-            _ => None,
-        })
+    /// Returns true if a command in the past did more than inspect the cluster.
+    pub fn has_run_commands(&self) -> bool {
+        self.journal
+            .past()
+            .any(|entry| matches!(entry.action, Action::Execute(..)) && entry.had_effect())
     }
 }
 
@@ -173,16 +172,6 @@ impl Session for Simulation {
 
     fn simulation(&mut self) -> Option<&mut Simulation> {
         Some(self)
-    }
-
-    fn resolve_roles(&mut self, command: &mut Command) -> Result<(), CommandError> {
-        // The search may cover the whole journal, so it must not run for every command.
-        let last = if roles::names_last(command) {
-            self.commands().find_map(roles::faulted_node)
-        } else {
-            None
-        };
-        roles::resolve(command, &mut self.player.cluster, last.as_deref())
     }
 
     /// Runs a command, and adds it to the journal.
@@ -302,7 +291,7 @@ impl Simulation {
         if let Err(error) = &result
             && !has_run_events
             && !has_taken_time
-            && never_started(error, &entry, effect, opens_file)
+            && never_started(error, &command, &entry, effect, opens_file)
         {
             // A replay would not meet the same Ctrl-C or file error, so it must skip the command.
             // It only repeats the harm that the failure did to a transaction.
@@ -629,11 +618,21 @@ impl Simulation {
 
 /// Returns true if Ctrl-C or a problem with its file kept the command of `entry` from starting.
 /// The caller has checked that no event ran and no time passed.
-fn never_started(error: &CommandError, entry: &Entry, effect: Effect, opens_file: bool) -> bool {
+fn never_started(
+    error: &CommandError,
+    command: &Command,
+    entry: &Entry,
+    effect: Effect,
+    opens_file: bool,
+) -> bool {
     if let CommandError::Stopped { .. } = error {
         // If the entry notes where Ctrl-C struck, a replay can run the command and stop it there
         // too. An inspection has no effect to repeat.
         return entry.stop.is_none() || effect == Effect::Looks;
+    }
+    // The replay of a `dump` only reads, and would not repeat the failure's harm to a transaction.
+    if let Command::Bulk(BulkCommand::Dump { .. }) = command {
+        return true;
     }
     opens_file
         && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))

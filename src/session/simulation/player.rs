@@ -36,6 +36,7 @@ use crate::command::{
 };
 use crate::session::input::LostStep;
 use crate::session::progress::Report;
+use crate::session::roles::Roles;
 use crate::session::{CtrlC, verdict};
 
 /// The state that a replay rebuilds.
@@ -48,6 +49,7 @@ pub struct Player {
     pub picture: Picture,
     /// The notes and the results of background work that the user has not been shown yet.
     pub reports: Vec<Report>,
+    roles: Roles,
 }
 
 /// The state before a command, from which to tell the command's [`Impact`].
@@ -84,6 +86,7 @@ impl Player {
             start_hash: xxh3_64(flags.as_bytes()),
             picture: Picture::Ring(None),
             reports: Vec::new(),
+            roles: Roles::default(),
         };
         Ok((player, opened))
     }
@@ -102,8 +105,7 @@ impl Player {
         self.begin(entry, may_stop);
         entry.outcome.impact = match &entry.action {
             Action::ReadAll(options) => {
-                command::repeat_dump(&mut self.cluster, options);
-                self.cluster.await_effects();
+                self.read_all(options.clone());
                 Impact::Read
             }
             Action::Spoil(step) => {
@@ -120,6 +122,17 @@ impl Player {
             Action::Nothing | Action::Execute(..) => Impact::None,
         };
         self.end(entry, None);
+    }
+
+    /// Sends the reads of a `dump`, unless no node has the role that they go to.
+    fn read_all(&mut self, mut options: RequestOptions) {
+        if let Some(via) = &mut options.via
+            && self.roles.resolve_name(via, &mut self.cluster).is_err()
+        {
+            return;
+        }
+        command::repeat_dump(&mut self.cluster, &options);
+        self.cluster.await_effects();
     }
 
     /// Executes the command of an entry, and sets its outcome.
@@ -150,7 +163,9 @@ impl Player {
             }
             command => {
                 let result =
-                    command::execute_with(&mut self.cluster, command.clone(), open_input, progress);
+                    self.roles.run(&mut self.cluster, command.clone(), |cluster, command| {
+                        command::execute_with(cluster, command, open_input, progress)
+                    });
                 (result, effect)
             }
         };

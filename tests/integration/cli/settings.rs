@@ -308,3 +308,30 @@ fn goto_before_the_session_is_refused() {
         assert!(output.contains(part), "{output}");
     }
 }
+
+/// On the other ring, other nodes have the roles. With one replica, no node is `@replica`.
+#[test]
+fn replay_resolves_roles_again() {
+    let session = "put apple 1; kill @primary:apple; restart @last; pause @replica:apple; \
+                   resume @last; dump - --via @leader; kill @leader";
+    let without_dump = session.replace("dump - --via @leader; ", "");
+    for (session, name, from, to) in [
+        (session, "vnodes", "128", "2"),
+        (session, "seed", "1", "4"),
+        (&without_dump, "replicas", "1", "3"),
+    ] {
+        let clock = |commands: &str, value| {
+            let flags = ["--nodes", "5", &format!("--{name}"), value];
+            let output = text(&run(&format!("{commands}; clock"), &flags).stdout);
+            output.lines().last().unwrap().to_owned()
+        };
+        let replayed = clock(&format!("{session}; config {name} {to}"), from);
+        assert_eq!(replayed, clock(session, to), "{name}");
+    }
+}
+
+#[test]
+fn failed_dump_spoils_its_transaction_in_a_replay() {
+    let output = printed("begin; put a 1; dump - --via @last; config seed 2; commit; count", &[]);
+    assert!(output.contains("\n0 keys\n"), "{output}");
+}
