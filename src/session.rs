@@ -153,6 +153,11 @@ impl dyn Session + '_ {
                     "Delete all data in {place} and start a new cluster? This cannot be undone."
                 ))
             }
+            Command::Session(SessionCommand::Reshape { change, confirmed: false })
+                if let Some(simulation) = self.simulation() =>
+            {
+                simulation.question_before_reshape(change)
+            }
             Command::Simulator(SimulatorCommand::GoTo { time })
                 if let Some(simulation) = self.simulation() =>
             {

@@ -222,9 +222,13 @@ pub enum Response {
     #[serde(skip)]
     Configured(SettingChange),
     /// `config NAME VALUE` that has replayed the session's `commands` on a new cluster.
-    /// `largest_share` is the largest share of the ring that a node owns, as `[before, after]`.
     #[serde(skip)]
-    Replayed { change: SettingChange, commands: usize, largest_share: [f64; 2] },
+    Replayed {
+        change: SettingChange,
+        commands: usize,
+        before: ClusterSummary,
+        after: ClusterSummary,
+    },
     /// `clock`
     Clock {
         #[serde(rename = "virtual_us")]
@@ -525,6 +529,15 @@ impl SettingChange {
         let effects = ConfigEffects::default();
         SettingChange { old: setting.value(old), new: setting.report(new), effects }
     }
+}
+
+/// The numbers by which `config` compares two clusters.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct ClusterSummary {
+    /// The largest share of the ring that a node owns; 0 without nodes.
+    pub largest_share: f64,
+    /// The number of keys on the nodes that are up.
+    pub keys: u64,
 }
 
 /// A callback that a long command calls periodically.

@@ -307,7 +307,9 @@ fn confirm(session: &mut dyn Session, input: &mut Input, driver: &mut dyn Driver
 
     // The command runs only if the person agrees, so it can be marked as confirmed already.
     if let Command::Operator(OperatorCommand::ClearData { confirmed })
-    | Command::Session(SessionCommand::Reset { confirmed }) = &mut parsed.command
+    | Command::Session(
+        SessionCommand::Reset { confirmed } | SessionCommand::Reshape { confirmed, .. },
+    ) = &mut parsed.command
     {
         *confirmed = true;
         // Record the confirmation, because saved scripts cannot prompt.

@@ -20,7 +20,7 @@ use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::roles::Roles;
 use super::save::SaveTarget;
-use super::{Session, SessionKind, roles, verdict};
+use super::{Session, SessionKind, verdict};
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };

@@ -19,6 +19,7 @@ mod narration;
 mod player;
 mod replay;
 mod script;
+mod shape;
 pub mod stored_settings;
 mod time_travel;
 
@@ -206,7 +207,9 @@ impl Session for Simulation {
                     change: self.cluster().inspect().change_under_way(),
                 })
             }
-            Command::Session(SessionCommand::Reshape { change }) => self.reshape(&change, progress),
+            Command::Session(SessionCommand::Reshape { change, confirmed }) => {
+                self.reshape(&change, confirmed, progress)
+            }
             Command::Session(SessionCommand::Reset { confirmed }) => {
                 self.reset(confirmed, progress)
             }

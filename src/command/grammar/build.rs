@@ -182,7 +182,9 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
     })?;
     Ok(match setting.change {
         Change::Live | Change::Stored => Command::Simulator(SimulatorCommand::Configure(change)),
-        Change::Replay => Command::Session(SessionCommand::Reshape { change }),
+        Change::Replay => {
+            Command::Session(SessionCommand::Reshape { change, confirmed: args.has("--yes") })
+        }
     })
 }
 

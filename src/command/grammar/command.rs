@@ -264,8 +264,8 @@ pub enum SessionCommand {
     /// `reset [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     Reset { confirmed: bool },
     /// `config NAME VALUE`, for a setting of the cluster's shape: replays the session on a new
-    /// cluster.
-    Reshape { change: Override },
+    /// cluster. In a data directory, it must be `confirmed` by `--yes` or at the terminal.
+    Reshape { change: Override, confirmed: bool },
     /// `check --history`
     CheckHistory,
     /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is

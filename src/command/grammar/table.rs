@@ -713,6 +713,7 @@ pub static SPECS: &[Spec] = &[
         .build(build::clients),
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
+        .flags(&[switch("--yes", "replays the session in a data directory without asking")])
         .on_nodes("start each node with the flag, as in `kvsim node PORT --sync always`")
         .on_engines(
             "start kvsim with `--timeout D`, or with `--set NAME=VALUE` for a setting of the store",
@@ -720,8 +721,9 @@ pub static SPECS: &[Spec] = &[
         .summary(
             "Lists the settings, or changes one on all nodes. Each takes the same values as its \
              command-line flag. To change `nodes`, `zones`, `replicas`, `vnodes` or `seed`, kvsim \
-             replays the session on a new cluster, and says which results differ. A data directory \
-             stores `sync` and `cache-entries`, and the others last only for this session.",
+             replays the session on a new cluster, and says which results differ. In a data \
+             directory, that works only in the session that created it. A data directory stores \
+             `sync` and `cache-entries` for later sessions.",
         )
         .example("config cache-entries 3")
         .build(build::config),

@@ -1,8 +1,8 @@
 //! Renders the responses to `config`.
 
 use super::TextWriter;
-use crate::command::numbers::{counted, percent};
-use crate::command::response::SettingChange;
+use crate::command::numbers::{counted, grouped, percent};
+use crate::command::response::{ClusterSummary, SettingChange};
 use crate::command::settings::SettingReport;
 
 /// Shows one setting with its meaning, or a table of several.
@@ -37,22 +37,23 @@ pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }:
     }
 }
 
-/// Shows a change that has replayed the session's `commands` on a new cluster. The shares are the
-/// largest that any node has of the old ring and of the new one.
+/// Shows a change that has replayed the session's `commands` on a new cluster, with the numbers
+/// that differ.
 pub(super) fn replayed(
     out: &mut TextWriter,
     change: &SettingChange,
     commands: usize,
-    [old_share, new_share]: [f64; 2],
+    before: &ClusterSummary,
+    after: &ClusterSummary,
 ) {
     changed(out, change);
-    // The share is 0 if the ring has no nodes.
-    if new_share > 0.0 && new_share != old_share {
-        out.line(&format!(
-            "The largest share of the ring is {} (was {}).",
-            percent(new_share),
-            percent(old_share)
-        ));
+    let [old_share, share] = [before.largest_share, after.largest_share].map(percent);
+    if after.largest_share > 0.0 && share != old_share {
+        out.line(&format!("The largest share of the ring is {share} (was {old_share})."));
+    }
+    if after.keys != before.keys {
+        let keys = counted(after.keys, "key");
+        out.line(&format!("The nodes that are up hold {keys} (was {}).", grouped(before.keys)));
     }
     if commands > 0 {
         out.dim(&format!("Replayed {} on the new cluster.", counted(commands as u64, "command")));

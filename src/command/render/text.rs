@@ -139,8 +139,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Settings(all) => settings::list(out, all),
         Response::Configured(change) => settings::changed(out, change),
-        Response::Replayed { change, commands, largest_share } => {
-            settings::replayed(out, change, *commands, *largest_share)
+        Response::Replayed { change, commands, before, after } => {
+            settings::replayed(out, change, *commands, before, after)
         }
         Response::Clock { now, event_hash } => out.line(&format!(
             "The time is {}, and the event hash is {event_hash:016x}.",

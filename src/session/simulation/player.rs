@@ -33,6 +33,7 @@ use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::settings;
 use crate::command::{
     self, Command, CommandError, CommandResult, Effect, Hints, ProgressFn, Response, UsageError,
+    escape,
 };
 use crate::session::input::LostStep;
 use crate::session::progress::Report;
@@ -49,6 +50,8 @@ pub struct Player {
     pub picture: Picture,
     /// The notes and the results of background work that the user has not been shown yet.
     pub reports: Vec<Report>,
+    /// A note on each command whose result has changed in a replay on another shape.
+    pub differences: Vec<String>,
     roles: Roles,
 }
 
@@ -86,6 +89,7 @@ impl Player {
             start_hash: xxh3_64(flags.as_bytes()),
             picture: Picture::Ring(None),
             reports: Vec::new(),
+            differences: Vec::new(),
             roles: Roles::default(),
         };
         Ok((player, opened))
@@ -96,8 +100,11 @@ impl Player {
         if let Action::Execute(command, effect) = entry.action.clone() {
             let input = entry.input.clone();
             let open_input = |_: &Path| inputs::reopen(input.clone());
-            // The result can be dropped, because `play_command` summarises it in the outcome.
-            let _ = self.play_command(entry, &command, effect, &open_input, progress);
+            let old = entry.outcome;
+            let result = self.play_command(entry, &command, effect, &open_input, progress);
+            if old.fingerprint.is_some() && entry.outcome.result != old.result {
+                self.differences.push(difference(entry, &result, old.result));
+            }
             return;
         }
 
@@ -394,6 +401,22 @@ fn impact_of_result(effect: Effect, result: &CommandResult, has_advanced: bool) 
         Ok(response) if !response.ok() && !has_advanced => Impact::Attempt,
         _ => Impact::Change,
     }
+}
+
+/// Describes how the `result` of an entry differs from its `old` one.
+fn difference(entry: &Entry, result: &CommandResult, old: ResultDigest) -> String {
+    let how = match result {
+        _ if entry.stopped_at().is_some() => "is still running at its `goto`".to_owned(),
+        Err(error) => format!("now fails: {}", error.diagnostic().message),
+        Ok(response) if !response.ok() => "now fails".to_owned(),
+        Ok(_) if old.has_failed => "now succeeds".to_owned(),
+        Ok(Response::Get { read, .. }) => match &read.value {
+            Some(value) => format!("now returns '{}'", escape::abbreviated(value)),
+            None => "now finds no value".to_owned(),
+        },
+        Ok(_) => "now has another result".to_owned(),
+    };
+    format!("`{}` {how}", entry.short_text())
 }
 
 /// Summarises a result, so that a replay on another shape can report what differs.

@@ -1,5 +1,4 @@
-//! Time travel: `back`, `goto`, `redo`, and changes of the cluster's shape, such as
-//! `config replicas 5`.
+//! Time travel: `back`, `goto` and `redo`.
 //!
 //! Nothing is ever reversed. Each command chooses a list of entries from the
 //! [journal](super::journal), and [`Simulation::rebuild`] replays that list on a new cluster. The
@@ -26,16 +25,15 @@ use std::iter;
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::cluster::{Cluster, ClusterConfig};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
 use super::journal::{
-    Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, Stop, command_texts, missing_commands,
+    Action, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
-use crate::command::response::{Direction, SettingChange};
-use crate::command::settings::{self, Change, Override};
+use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::{NoProgress, Progress};
 
@@ -244,26 +242,6 @@ impl Simulation {
         Ok(has_changed)
     }
 
-    /// Replays the session on a cluster of another shape. The caller adds the command to the
-    /// journal, where [`Self::config_for`] finds it and `back` can undo it.
-    pub(super) fn reshape(
-        &mut self,
-        change: &Override,
-        progress: &mut dyn Progress,
-    ) -> CommandResult {
-        let config = change.apply(&self.player.start).map_err(UsageError::from)?;
-        let mut report = SettingChange::new(change.setting, &self.player.start, &config);
-        let share_before = largest_share(self.cluster());
-        report.effects.notes = self.replay_on(config, progress)?;
-
-        let replayed = self.journal.past().filter(|entry| entry.shape().is_none());
-        Ok(Response::Replayed {
-            change: report,
-            commands: command_texts(replayed).len(),
-            largest_share: [share_before, largest_share(self.cluster())],
-        })
-    }
-
     /// Returns a copy of the past. Fails if the journal has not kept all that a replay needs.
     pub(super) fn replayable_past(&self) -> Result<Vec<Entry>, ReplayError> {
         if self.journal.is_full() {
@@ -345,6 +323,16 @@ impl Simulation {
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
         self.check_may_travel()?;
+        self.check_disk()?;
+
+        let new_past: Vec<_> = past[..kept_count].iter().cloned().chain(copies).collect();
+        // An undo never moves the cursor forward: kept entries of an earlier detour stay a detour.
+        let cursor = kept_count.min(self.journal.cursor());
+        self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
+    }
+
+    /// Refuses a replay after a real disk has failed.
+    pub(super) fn check_disk(&self) -> Result<(), ReplayError> {
         if let Some(directory) = &self.directory
             && let Some(error) = directory.disk.error()
         {
@@ -353,48 +341,7 @@ impl Simulation {
             );
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-
-        let new_past: Vec<_> = past[..kept_count].iter().cloned().chain(copies).collect();
-        // An undo never moves the cursor forward: kept entries of an earlier detour stay a detour.
-        let cursor = kept_count.min(self.journal.cursor());
-        self.rebuild(self.config_for(&new_past), cursor, new_past, progress)
-    }
-
-    /// Replays the past on a cluster that starts with `config`. Returns a note on each command whose
-    /// result differs.
-    fn replay_on(
-        &mut self,
-        config: ClusterConfig,
-        progress: &mut dyn Progress,
-    ) -> Result<Vec<String>, CommandError> {
-        let refusal = |error: ReplayError| error.trying_to("replay the session on another cluster");
-        if self.directory.is_some() {
-            let defaults = settings::defaults();
-            let shape = settings::difference(&defaults, &config)
-                .filter(|(setting, _)| setting.change == Change::Replay);
-            let remedy =
-                format!("type `exit`, then run `kvsim --ephemeral {}`", settings::flags(shape));
-            return Err(refusal(ReplayError::impossible(
-                "a data directory keeps its ring",
-                remedy,
-            )));
-        }
-
-        let past = self.replayable_past().map_err(refusal)?;
-        let old_results: Vec<_> = past.iter().map(|entry| entry.outcome.result).collect();
-        self.rebuild(config, self.journal.cursor(), past, progress).map_err(refusal)?;
-
-        let mut differences =
-            self.journal.past().zip(old_results).filter_map(|(entry, old)| difference(entry, old));
-        let mut notes: Vec<_> = differences.by_ref().take(MAX_DIFFERENCES).collect();
-        let more = differences.count();
-        if more > 0 {
-            notes.push(format!(
-                "the result also differs for {}",
-                counted(more as u64, "more command")
-            ));
-        }
-        Ok(notes)
+        Ok(())
     }
 
     /// Returns the response of `back` or `goto`, given the past before that command.
@@ -446,30 +393,6 @@ fn is_change(entry: &Entry) -> bool {
     entry.outcome.impact >= Impact::Attempt
 }
 
-/// Describes how the result of an entry differs from its `old` one.
-fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
-    let new = entry.outcome.result;
-    if new == old {
-        return None;
-    }
-
-    let how = match new.code {
-        _ if entry.stopped_at().is_some() => "it is still running at its `goto`".to_owned(),
-        Some(code) => format!("it fails with {code}"),
-        None if new.has_failed => "it fails".to_owned(),
-        None if old.has_failed => "it succeeds".to_owned(),
-        None => "it returns another value".to_owned(),
-    };
-    Some(format!("`{}` has a different result on this cluster: {how}", entry.short_text()))
-}
-
-fn largest_share(cluster: &Cluster) -> f64 {
-    cluster.inspect().ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
-}
-
 fn cannot_go_back(error: ReplayError) -> CommandError {
     error.trying_to("go back")
 }
-
-/// The maximum number of differing results to list.
-const MAX_DIFFERENCES: usize = 5;

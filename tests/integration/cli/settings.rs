@@ -23,33 +23,55 @@ fn printed(commands: &str, flags: &[&str]) -> String {
     text(&output.stdout) + &text(&output.stderr)
 }
 
-const SETTINGS: [(&str, &str); 8] = [
-    ("cache-entries", "2k"),
+/// A value for each setting that is not its default.
+const SETTINGS: [(&str, &str); 20] = [
+    ("nodes", "5"),
+    ("zones", "2,3"),
+    ("replicas", "2"),
+    ("vnodes", "4"),
+    ("seed", "7"),
+    ("consistency", "all"),
+    ("read", "1"),
+    ("write", "two"),
+    ("timeout", "2m"),
+    ("hedge", "off"),
+    ("latency", "exp:2"),
     ("sync", "never"),
+    ("cache-entries", "2k"),
+    ("miss-cost", "3ms"),
+    ("max-value", "1KB"),
     ("capacity", "1k"),
+    ("service", "exp"),
+    ("bandwidth", "1Gbit/s"),
     ("queue", "7"),
     ("shed", "0.5s"),
-    ("hedge", "off"),
-    ("timeout", "2m"),
-    ("vnodes", "4"),
 ];
 
 #[test]
 fn config_takes_the_values_of_flags() {
+    let names = kvsim::command::settings::SETTINGS.iter().map(|setting| setting.name);
+    assert!(names.eq(SETTINGS.map(|(name, _)| name)));
+
     let flags = SETTINGS.map(|(name, value)| format!("--{name}={value}"));
     let commands = SETTINGS.map(|(name, value)| format!("config {name} {value}; ")).concat();
     assert_eq!(
         last(&format!("{commands}config"), &[]),
         last("config", &flags.each_ref().map(String::as_str))
     );
-    assert_eq!(last(&format!("{commands}back 8; config"), &[]), last("config", &[]));
+    assert_eq!(last(&format!("{commands}back 20; config"), &[]), last("config", &[]));
 }
 
 #[test]
 fn invalid_setting_changes_nothing() {
-    for line in
-        ["config trust 1", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"]
-    {
+    for line in [
+        "config trust 1",
+        "config sync 1",
+        "config vnodes 0",
+        "config queue 5",
+        "config zones 1000,1000",
+        "config latency file:Cargo.toml",
+        "clients stop",
+    ] {
         let output = printed(&format!("{line}; back"), &[]);
         assert_eq!(output.matches("KV-E401").count(), 2, "{output}");
     }
@@ -217,14 +239,58 @@ fn report_has_no_row_of_zeros() {
     }
 }
 
+const SHAPES: [(&str, &str); 5] =
+    [("nodes", "5"), ("zones", "2,2"), ("replicas", "2"), ("vnodes", "16"), ("seed", "2")];
+
 #[test]
-fn vnodes_replay_the_session() {
-    let session = "put a 1; addnode node4; kill node2";
-    let replayed = last(&format!("{session}; config vnodes 16; clock"), &["--vnodes", "1"]);
-    assert_eq!(replayed, last(&format!("{session}; clock"), &["--vnodes", "16"]));
-    let undone =
-        last(&format!("{session}; config vnodes 16; put b 1; back 2; clock"), &["--vnodes", "1"]);
-    assert_eq!(undone, last(&format!("{session}; clock"), &["--vnodes", "1"]));
+fn shape_replays_the_session() {
+    let session = "put a 1; addnode extra; config read one; kill node2";
+    for (name, value) in SHAPES {
+        let replayed = last(&format!("{session}; config {name} {value}; clock"), &[]);
+        assert_eq!(replayed, last(&format!("{session}; clock"), &[&format!("--{name}={value}")]));
+        let undone =
+            last(&format!("{session}; config {name} {value}; advance 1s; back 2; clock"), &[]);
+        assert_eq!(undone, last(&format!("{session}; clock"), &[]), "{name}");
+    }
+}
+
+/// The `goto` stops the `advance`, which came before the changes.
+#[test]
+fn goto_and_save_keep_every_change_of_shape() {
+    let folder = tempfile::tempdir().unwrap();
+    let changes = SHAPES.map(|(name, value)| format!("config {name} {value}; ")).concat();
+    let session = format!("put a 1; advance 1s; {changes}goto 500ms; put b 1");
+    let flags = ["--zones=2,2", "--replicas=2", "--vnodes=16", "--seed=2"];
+    let expected = last("put a 1; goto 500ms; put b 1; clock", &flags);
+    assert_eq!(last(&format!("{session}; clock"), &[]), expected);
+
+    kvsim(folder.path()).args(["-c", &session, "--save", "a.kvsim"]).assert().success();
+    let script = std::fs::read_to_string(folder.path().join("a.kvsim")).unwrap();
+    assert_eq!(last(&format!("{script}clock"), &[]), expected, "{script}");
+}
+
+#[test]
+fn saved_header_has_every_setting() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = SETTINGS.map(|(name, value)| format!("--{name}={value}"));
+    let json_of = |arguments: &[&str]| {
+        let output = kvsim(folder.path()).args(["--format", "json"]).args(arguments).output();
+        text(&output.unwrap().stdout)
+    };
+    let arguments = ["-c", "put a 1; config; clock", "--save", "a.kvsim"];
+    let first = json_of(&[&arguments[..], &flags.each_ref().map(String::as_str)].concat());
+    assert_eq!(json_of(&["run", "a.kvsim"]), first);
+}
+
+#[test]
+fn latency_setting_outlasts_heal() {
+    let took = |commands: &str| {
+        last(&format!("{commands}; get a --consistency all"), &[])["virtual_us"].as_u64().unwrap()
+    };
+    assert!((40_000..45_000).contains(&took("config latency const:20")));
+    assert!((10_000..15_000).contains(&took("latency const:5; config latency const:20")));
+    assert!((40_000..45_000).contains(&took("latency const:5; config latency const:20; heal")));
+    assert!(took("config latency const:20; config latency lan") < 5_000);
 }
 
 /// Runs a session on the data directory in `folder`, and returns all that it prints.
@@ -235,12 +301,38 @@ fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
 }
 
 #[test]
-fn directory_keeps_its_ring() {
+fn new_directory_changes_shape_after_confirmation() {
     let folder = tempfile::tempdir().unwrap();
-    let output =
-        on_directory(folder.path(), "config vnodes 4; config vnodes", &["--replicas", "2"]);
-    assert!(output.starts_with("vnodes 128\n"), "{output}");
-    assert!(output.contains("kvsim --ephemeral --replicas 2 --vnodes 4"), "{output}");
+    let run = |commands| on_directory(folder.path(), commands, &[]);
+    let output = run("put a 1; config nodes 6; config nodes; config zones 2,2 --yes");
+    assert!(output.contains("\nnodes 3\n"), "{output}");
+    assert!(output.contains("confirm with `config nodes 6 --yes`"), "{output}");
+
+    let reopened = run("get a -q; config zones; config nodes");
+    assert!(reopened.starts_with("1\nzones 2,2\n"), "{reopened}");
+    assert!(reopened.contains("\nnodes 4\n"), "{reopened}");
+}
+
+#[test]
+fn older_directory_keeps_its_shape() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |commands: &str| on_directory(folder.path(), commands, &[]);
+    on_directory(folder.path(), "put a 1", &["--replicas", "2"]);
+    let before = run("config; get a -q; nodes");
+
+    for change in ["nodes 5", "zones 3", "replicas 3", "vnodes 4", "seed 2"] {
+        let output = run(&format!("config {change} --yes; back"));
+        assert!(output.contains("KV-E142") && output.contains("nothing to undo"), "{output}");
+
+        // The command of the hint gives the cluster that was asked for.
+        let (name, _) = change.split_once(' ').unwrap();
+        let hinted = output.split('`').find(|part| part.starts_with("kvsim ")).unwrap();
+        let flags: Vec<_> = hinted.split(' ').skip(1).collect();
+        assert!(printed(&format!("config {name}"), &flags).starts_with(change), "{hinted}");
+    }
+    assert_eq!(run("config; get a -q; nodes"), before);
+    assert!(run("config replicas 2").contains("as before"));
+    assert!(run("reset --yes; config replicas 1 --yes").contains("has 1 replica (was 3)"));
 }
 
 #[test]

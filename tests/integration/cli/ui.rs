@@ -375,7 +375,7 @@ fn command_stopped_at_its_end_is_replayable() {
 fn replay_names_a_different_result() {
     let mut ui = Ui::start(&[]);
     ui.run("put a 1 --consistency three; config replicas 2");
-    assert_eq!(ui.count("three` has a different result"), 1);
+    assert_eq!(ui.count("three` now fails"), 1);
 }
 
 #[test]

@@ -2,12 +2,15 @@
 //! kvsim only with itself, so it misses a result that is wrong every time.
 //!
 //! The model is two maps, and undo is a stack of their copies. No fault costs the cluster its
-//! quorum, so each command has exactly one correct result.
+//! quorum, so each command has exactly one correct result. A change of shape keeps all keys.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::mem;
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{mem, thread};
 
 use kvsim::repl::SessionOptions;
 use kvsim_sim::cluster::ClusterConfig;
@@ -26,7 +29,7 @@ pub fn judge(bytes: &[u8]) {
         let key = supply.one_of(&KEYS);
         let number = supply.byte();
         let count = 1 + usize::from(number % 3);
-        match supply.below(16) {
+        match supply.below(24) {
             0 | 1 => model.put(key, number),
             2 => model.delete(key),
             3 => model.fill(count),
@@ -36,7 +39,14 @@ pub fn judge(bytes: &[u8]) {
             9 => model.set_timeout(count),
             10 | 11 => model.back(count),
             12 => model.redo(count),
-            _ if model.options.directory.is_none() => model.set_vnodes(1 + number % 8),
+            13 => model.reshape("vnodes", json!(1 + number % 8)),
+            14 => model.reshape("replicas", json!(1 + number % 5)),
+            15 | 16 => model.reshape("nodes", json!(1 + number % 5)),
+            17 => model.reshape("zones", json!(supply.one_of(&["1", "2,2", "1,1,1"]))),
+            18 => model.reshape("seed", json!(number)),
+            19 | 20 => model.reset(),
+            _ if model.options.directory.is_none() => {}
+            21 => model.kill(count, Duration::from_micros(100) * number.into()),
             _ => {
                 match supply.below(3) {
                     0 => model.leave_hint(key, number),
@@ -55,6 +65,10 @@ struct Model {
     options: SessionOptions,
     files: TempDir,
     state: State,
+    /// The state of a new cluster.
+    fresh: State,
+    /// True if an earlier session has created the cluster.
+    is_reopened: bool,
     /// The state before each change.
     past: Vec<State>,
     undone: Vec<State>,
@@ -87,11 +101,15 @@ struct Layout {
 impl Model {
     fn new(seed: u64, has_directory: bool) -> Model {
         let files = tempfile::tempdir().unwrap();
-        let config = ClusterConfig { vnodes: 16, seed, ..ClusterConfig::default() };
+        let config = ClusterConfig { seed, ..ClusterConfig::default() };
         let directory = has_directory.then(|| files.path().join("data"));
         let options = SessionOptions { directory, ..json_session(3, config) };
         let settings = BTreeMap::from([
-            ("vnodes", json!(16)),
+            ("nodes", json!(3)),
+            ("zones", json!("1")),
+            ("replicas", json!(3)),
+            ("vnodes", json!(128)),
+            ("seed", json!(seed)),
             ("sync", json!("interval")),
             ("cache_entries", json!(1_000)),
             ("timeout_virtual_us", json!(SECOND_US)),
@@ -100,6 +118,8 @@ impl Model {
         Model {
             options,
             files,
+            fresh: state.clone(),
+            is_reopened: false,
             state,
             past: Vec::new(),
             undone: Vec::new(),
@@ -153,9 +173,35 @@ impl Model {
         self.succeeds(&format!("config timeout {seconds}s"));
     }
 
-    fn set_vnodes(&mut self, vnodes: u8) {
-        self.change().settings.insert("vnodes", json!(vnodes));
-        self.succeeds(&format!("config vnodes {vnodes}"));
+    /// Changes the shape, unless the zones or an older directory forbid that.
+    fn reshape(&mut self, name: &'static str, value: Value) {
+        let line = format!("config {name} {value} --yes");
+        let mut settings = self.state.settings.clone();
+        settings.insert(name, value);
+
+        let zoned_nodes = match settings["zones"].as_str().unwrap() {
+            "2,2" => json!(4),
+            "1,1,1" => json!(3),
+            _ => settings["nodes"].clone(),
+        };
+        if name == "zones" {
+            settings.insert("nodes", zoned_nodes.clone());
+        }
+
+        let succeeds = settings["nodes"] == zoned_nodes
+            && (!self.is_reopened || settings == self.state.settings);
+        if succeeds {
+            self.change().settings = settings;
+        }
+        self.add_step(&line, succeeds);
+    }
+
+    fn reset(&mut self) {
+        self.state = self.fresh.clone();
+        self.is_reopened = false;
+        self.past.clear();
+        self.undone.clear();
+        self.succeeds("reset --yes");
     }
 
     fn back(&mut self, count: usize) {
@@ -170,6 +216,9 @@ impl Model {
 
     /// Leaves a write that node3 has missed, for `exit` to deliver. It must end its session.
     fn leave_hint(&mut self, key: &str, number: u8) {
+        if !self.state.has_usual_size() {
+            return;
+        }
         self.delete(key);
         self.succeeds("kill node3");
         self.put(key, number);
@@ -184,11 +233,62 @@ impl Model {
     /// Checks the session, and starts the next one on the same directory.
     fn exit(&mut self) {
         self.check_session();
+        self.reopen();
+        if self.state.has_usual_size() {
+            // List the keys of each replica before a read can repair them.
+            self.succeeds("keys node1; keys node2; keys node3");
+        }
+    }
+
+    /// Checks the session in a real process. Then asks for a number of `replicas`, and kills the
+    /// process after `delay`. The next session finds the old cluster or the new one.
+    #[expect(clippy::disallowed_methods, reason = "the sleep picks a moment in a real process")]
+    fn kill(&mut self, replicas: usize, delay: Duration) {
+        self.succeeds("clock");
+        let steps = mem::take(&mut self.steps);
+        let (reader, writer) = io::pipe().unwrap();
+        let mut process = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+            .args(["--trust", "--format", "json", "--data-dir"])
+            .arg(self.file("data"))
+            .arg(format!("--seed={}", self.fresh.settings["seed"]))
+            .stdin(Stdio::piped())
+            .stdout(writer.try_clone().unwrap())
+            .stderr(writer)
+            .spawn()
+            .unwrap();
+
+        let mut input = process.stdin.take().unwrap();
+        let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
+        for step in &steps {
+            write!(input, "{}{}", step.line, audit()).unwrap();
+            let objects = lines.by_ref().filter_map(|line| line.parse::<Value>().ok());
+            let output: Vec<_> =
+                objects.take_while(|object| object["command"] != "timing").collect();
+            self.story += &format!("{}\n", step.line);
+            step.check(&output, &self.story);
+        }
+
+        writeln!(input, "config replicas {replicas} --yes").unwrap();
+        thread::sleep(delay);
+        process.kill().unwrap();
+        process.wait().unwrap();
+        self.story += &format!("config replicas {replicas} --yes\nkill -9 after {delay:?}\n");
+
+        let output = parts("config replicas", &self.options).concat();
+        if !self.is_reopened && output.iter().any(|response| response["replicas"] == replicas) {
+            self.state.settings.insert("replicas", json!(replicas));
+        }
+        self.reopen();
+    }
+
+    /// Forgets what a data directory does not store.
+    fn reopen(&mut self) {
+        self.is_reopened = true;
         self.past.clear();
         self.undone.clear();
-        self.state.settings.insert("timeout_virtual_us", json!(SECOND_US));
-        // List the keys of each replica before a read can repair them.
-        self.succeeds("keys node1; keys node2; keys node3");
+        for name in ["timeout_virtual_us", "seed"] {
+            self.state.settings.insert(name, self.fresh.settings[name].clone());
+        }
     }
 
     /// Checks the last session, which ends with a dump.
@@ -211,9 +311,8 @@ impl Model {
     fn check_session(&mut self) {
         let steps = mem::take(&mut self.steps);
         // No audit follows the last line, because its reads could do the work of `exit`.
-        let audit = format!("\nconfig; keys; mget {}; {MARK}\n", KEYS.join(" "));
         let lines: Vec<&str> = steps.iter().map(|step| step.line.as_str()).collect();
-        let outputs = parts(&lines.join(&audit), &self.options);
+        let outputs = parts(&lines.join(&audit()), &self.options);
         assert!(outputs.len() >= steps.len(), "{outputs:?}");
 
         for (step, output) in steps.iter().zip(&outputs) {
@@ -249,6 +348,13 @@ impl Model {
     }
 }
 
+impl State {
+    /// Returns true for three nodes that all hold every key.
+    fn has_usual_size(&self) -> bool {
+        self.settings["nodes"] == 3 && self.settings["replicas"] == 3
+    }
+}
+
 impl Step {
     fn check(&self, output: &[Value], story: &str) {
         let State { keys, settings } = &self.state;
@@ -267,7 +373,14 @@ impl Step {
                         assert_eq!(*value, json!(keys.get(key)), "{key}\n{story}");
                     }
                 }
-                Some("config") if response.get("was").is_none() => {
+                // The copies of a node that is down are not counted.
+                Some("show") if !response.to_string().contains("down") => {
+                    let [nodes, replicas] =
+                        ["nodes", "replicas"].map(|name| settings[name].as_u64().unwrap() as usize);
+                    assert_eq!(response["nodes"].as_array().unwrap().len(), nodes, "{story}");
+                    assert_eq!(response["copies"], keys.len() * replicas.min(nodes), "{story}");
+                }
+                Some("config") if response["ok"] == true && response.get("was").is_none() => {
                     for (name, value) in settings {
                         assert_eq!(response[name], *value, "{name}\n{story}");
                     }
@@ -276,6 +389,11 @@ impl Step {
             }
         }
     }
+}
+
+/// Returns the line that follows a step, and shows the state.
+fn audit() -> String {
+    format!("\nconfig; keys; mget {}; show; {MARK}\n", KEYS.join(" "))
 }
 
 /// Takes `count` states from one stack, and leaves those that they replace on the other. Returns
@@ -315,15 +433,37 @@ fn every_layout_stores_its_value() {
 }
 
 #[test]
-fn back_restores_the_previous_vnodes() {
-    let mut model = Model::new(1, false);
-    for vnodes in [2, 3, 4] {
-        model.set_vnodes(vnodes);
+fn back_restores_the_previous_shape() {
+    for has_directory in [false, true] {
+        let mut model = Model::new(1, has_directory);
+        model.fill(3);
+        model.reshape("vnodes", json!(2));
+        model.reshape("zones", json!("2,2"));
+        model.reshape("nodes", json!(5));
+        model.reshape("replicas", json!(1));
+        model.back(1);
+        model.back(2);
+        model.redo(3);
+        model.finish();
     }
-    model.back(1);
-    model.back(2);
-    model.redo(3);
-    model.finish();
+}
+
+#[test]
+fn shape_survives_kill_and_reopening() {
+    for delay_ms in [0, 3, 10] {
+        let mut model = Model::new(1, true);
+        model.fill(3);
+        model.set_cache_entries(2);
+        model.reshape("nodes", json!(5));
+        model.reshape("seed", json!(2));
+        model.reshape("vnodes", json!(4));
+        model.back(1);
+        model.kill(2, Duration::from_millis(delay_ms));
+        model.reshape("nodes", json!(4));
+        model.put("key4", 4);
+        model.exit();
+        model.finish();
+    }
 }
 
 #[test]

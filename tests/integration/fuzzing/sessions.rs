@@ -157,14 +157,15 @@ pub fn judge_bank(bytes: &[u8]) {
     #[rustfmt::skip]
     const AROUND: &[&str] = &[
         "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 12ms", "goto 20ms",
-        "goto 31ms", "goto 1s", "config vnodes 3", "config vnodes 5", "config vnodes 8",
+        "goto 31ms", "goto 1s", "config vnodes 3 --yes", "config vnodes 8 --yes",
+        "config replicas 5 --yes", "config seed 9 --yes",
         "config sync always", "config timeout 5ms", "abort", "kill NODE", "kill node4; kill node5",
         "restart NODE", "advance 1s", "exit", "exit",
     ];
     #[rustfmt::skip]
     const BETWEEN: &[&str] = &[
-        "", "", "", "", "", "back; redo;", "back 3; get a; redo;", "config vnodes 2;", "kill NODE;",
-        "count;", "icnr b;",
+        "", "", "", "", "", "back; redo;", "back 3; get a; redo;", "config vnodes 2 --yes;",
+        "kill NODE;", "count;", "icnr b;",
     ];
     let mut supply = Supply(bytes);
     let folder = tempfile::tempdir().unwrap();

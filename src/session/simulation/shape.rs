@@ -1,0 +1,116 @@
+//! Changes of the cluster's *shape*, such as `config replicas 5`.
+//!
+//! A running cluster cannot change these settings. So the session is replayed on a cluster that has
+//! had the new value from the start, and the user learns what came out differently. The command
+//! itself goes into the journal, where [`Simulation::config_for`] finds it and `back` can undo it.
+//!
+//! A data directory that this session has created is rebuilt from its empty snapshot. An older one
+//! cannot be, because no journal has produced its data.
+
+use std::mem;
+
+use kvsim_sim::cluster::{Cluster, ClusterConfig};
+
+use super::Simulation;
+use super::journal::command_texts;
+use super::replay::ReplayError;
+use crate::command::numbers::counted;
+use crate::command::response::{ClusterSummary, SettingChange};
+use crate::command::settings::{self, Change, Override};
+use crate::command::{CommandError, CommandResult, Response, UsageError};
+use crate::session::progress::Progress;
+
+impl Simulation {
+    /// Replays the session on a cluster that starts with this `change`.
+    pub(super) fn reshape(
+        &mut self,
+        change: &Override,
+        confirmed: bool,
+        progress: &mut dyn Progress,
+    ) -> CommandResult {
+        let config = change.apply(&self.player.start).map_err(UsageError::from)?;
+        let mut report = SettingChange::new(change.setting, &self.player.start, &config);
+        let before = summary(self.cluster());
+        if config == *self.player.start {
+            return Ok(Response::Replayed { change: report, commands: 0, before, after: before });
+        }
+
+        self.check_directory(&report, &config, confirmed)?;
+        let past = self.replayable_past().map_err(cannot_replay)?;
+        let commands = command_texts(past.iter().filter(|entry| entry.shape().is_none())).len();
+        self.rebuild(config, self.journal.cursor(), past, progress).map_err(cannot_replay)?;
+
+        report.effects.notes = first_differences(mem::take(&mut self.player.differences));
+        Ok(Response::Replayed { change: report, commands, before, after: summary(self.cluster()) })
+    }
+
+    /// Returns a confirmation prompt if `change` would rebuild the data directory.
+    pub fn question_before_reshape(&self, change: &Override) -> Option<String> {
+        let directory = self.directory.as_ref().filter(|directory| directory.is_new())?;
+        let config = change.apply(&self.player.start).ok()?;
+        if config == *self.player.start {
+            return None;
+        }
+        Some(format!(
+            "Replay this session on a new cluster? This also changes the data in {}.",
+            directory.name()
+        ))
+    }
+
+    /// Fails unless the data directory, if there is one, may be rebuilt with `config`.
+    fn check_directory(
+        &self,
+        change: &SettingChange,
+        config: &ClusterConfig,
+        confirmed: bool,
+    ) -> Result<(), CommandError> {
+        let Some(directory) = &self.directory else { return Ok(()) };
+        let path = directory.name();
+        if !directory.is_new() {
+            let defaults = settings::defaults();
+            let shape = settings::difference(&defaults, config)
+                .filter(|(setting, _)| setting.change == Change::Replay);
+            let command = format!("kvsim --ephemeral {}", settings::flags(shape));
+            let why = format!("{path} comes from an earlier session, whose commands are not known");
+            let remedy = format!("to try it in memory, run `{}` in your shell", command.trim_end());
+            return Err(cannot_replay(ReplayError::impossible(why, remedy)));
+        }
+
+        self.check_disk().map_err(cannot_replay)?;
+        if !confirmed {
+            let line = format!("config {} {}", change.new.setting.name, change.new.value);
+            return Err(UsageError::BadSetting {
+                command: "config",
+                problem: format!("`{line}` rebuilds the data in {path}, so it needs confirmation"),
+                hint: format!("confirm with `{line} --yes`"),
+            }
+            .into());
+        }
+        Ok(())
+    }
+}
+
+fn summary(cluster: &Cluster) -> ClusterSummary {
+    let ring = cluster.inspect().ring();
+    ClusterSummary {
+        largest_share: ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max),
+        keys: cluster.inspect().count(),
+    }
+}
+
+/// Keeps the first few notes on results that differ, and counts the others.
+fn first_differences(mut notes: Vec<String>) -> Vec<String> {
+    if notes.len() > MAX_DIFFERENCES {
+        let more = counted((notes.len() - MAX_DIFFERENCES) as u64, "more command");
+        notes.truncate(MAX_DIFFERENCES);
+        notes.push(format!("the result also differs for {more}"));
+    }
+    notes
+}
+
+fn cannot_replay(error: ReplayError) -> CommandError {
+    error.trying_to("replay the session on another cluster")
+}
+
+/// The maximum number of differing results to list.
+const MAX_DIFFERENCES: usize = 5;
