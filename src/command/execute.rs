@@ -617,9 +617,9 @@ fn nodes_of_sides(
 }
 
 /// Returns E401 if all nodes are on the same `side` of a partition.
-fn check_other_side(backend: &mut dyn Backend, side: &[String]) -> Result<(), CommandError> {
+fn check_other_side(backend: &mut dyn CommandBackend, side: &[String]) -> Result<(), CommandError> {
     let names = match backend.servers() {
-        Ok(servers) => servers.server_names(),
+        Ok(_) => backend.node_names(),
         Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
     };
     if names.iter().all(|name| side.contains(name)) {

@@ -132,10 +132,6 @@ impl Administration for EngineCluster {
 }
 
 impl Servers for EngineCluster {
-    fn server_names(&mut self) -> Vec<String> {
-        self.access.endpoints().into_iter().map(|node| node.name).collect()
-    }
-
     fn servers_report(&mut self) -> ServersReport {
         let size_name = match self.kind {
             EngineKind::Etcd => "database size",

@@ -156,9 +156,6 @@ pub trait Inspection {
 /// The servers of a real store, which run in real time. kvsim's own nodes also support
 /// [`Inspection`].
 pub trait Servers {
-    /// Returns the node names, without contacting the nodes.
-    fn server_names(&mut self) -> Vec<String>;
-
     /// Returns the address, the state and the load of each node.
     fn servers_report(&mut self) -> ServersReport;
 
