@@ -33,8 +33,8 @@ use crate::command::grammar::{
 };
 use crate::command::numbers::counted;
 use crate::command::{
-    Command, CommandBackend, CommandError, CommandResult, ParsedCommand, Response, UsageError,
-    escape,
+    Command, CommandBackend, CommandError, CommandResult, ParsedCommand, RealCluster, Response,
+    UsageError, escape,
 };
 
 /// A cluster that runs the statements of one user.
@@ -42,14 +42,17 @@ use crate::command::{
 /// Drivers call `run` and the other methods of `dyn Session`, which hold the rules that are the
 /// same for every cluster.
 pub trait Session {
-    fn kind(&self) -> SessionKind;
-
     /// Returns the cluster for inspection. Do not change a simulated one: its journal would miss
     /// the change.
     fn backend(&mut self) -> &mut dyn CommandBackend;
 
     /// Returns the simulation, or `None` on a real cluster.
     fn simulation(&mut self) -> Option<&mut Simulation> {
+        None
+    }
+
+    /// Returns the kind of the real cluster, or `None` on a simulated one.
+    fn real_cluster(&self) -> Option<RealCluster> {
         None
     }
 
@@ -67,23 +70,11 @@ pub trait Session {
     /// Returns the number of keys that `clear --data` would delete, or the reason why it may not.
     fn keys_to_clear(&mut self) -> Result<u64, Error>;
 
-    /// Writes the session to a file, in the format of `target`.
+    /// Writes the session in the format of `target`. The caller has checked `can_save`.
     fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult;
 
     /// Closes the cluster. Returns a closing message, if there is one.
     fn close(self: Box<Self>) -> Result<Option<String>, CommandError>;
-}
-
-/// The relation of a session to its cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SessionKind {
-    Simulated,
-    /// kvsim has started the real nodes, and may break them.
-    Local,
-    /// The user has started kvsim nodes, and administers them.
-    Operator,
-    /// The cluster is an external etcd, Valkey or Redis.
-    Guest,
 }
 
 impl dyn Session + '_ {
@@ -170,7 +161,7 @@ impl dyn Session + '_ {
 
     /// Returns false on external kvsim nodes, where nothing is recorded.
     pub fn can_save(&self) -> bool {
-        self.kind() != SessionKind::Operator
+        !matches!(self.real_cluster(), Some(RealCluster::Nodes))
     }
 
     /// Returns true if the data outlives the session.
@@ -211,11 +202,9 @@ impl dyn Session + '_ {
     }
 
     fn help(&self, about: HelpSubject) -> Response {
-        match (self.kind(), about) {
-            (SessionKind::Operator, _) => Response::HelpOnNodes(about),
-            (SessionKind::Local | SessionKind::Guest, HelpSubject::Basics) => {
-                Response::Help(HelpSubject::Engine)
-            }
+        match (self.real_cluster(), about) {
+            (Some(RealCluster::Nodes), _) => Response::HelpOnNodes(about),
+            (Some(_), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
             _ => Response::Help(about),
         }
     }
@@ -233,7 +222,8 @@ impl dyn Session + '_ {
 
         let names = self.backend().node_names();
         if let Some(name) = names.into_iter().find(|name| name.as_bytes() == key) {
-            let is_guest = self.kind() == SessionKind::Guest;
+            // Only a guest sees the servers, but may not break them.
+            let is_guest = self.backend().servers().is_ok() && self.backend().faults().is_err();
             return Err(UsageError::NodeOrKey { name, is_guest });
         }
         Ok(())

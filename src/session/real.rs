@@ -13,14 +13,13 @@ use std::collections::BTreeSet;
 
 pub use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
-use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::roles::Roles;
 use super::save::SaveTarget;
-use super::{Session, SessionKind, verdict};
+use super::{Session, verdict};
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };
@@ -34,28 +33,28 @@ use crate::engine::{EngineCluster, EngineKind, PutMode};
 /// A session on real processes: kvsim's own nodes, or another engine such as etcd.
 pub struct RealSession {
     cluster: EngineCluster,
+    kind: RealCluster,
     roles: Roles,
 }
 
 impl RealSession {
     pub fn new(cluster: EngineCluster) -> RealSession {
-        RealSession { cluster, roles: Roles::default() }
+        let kind = if cluster.is_operator() {
+            RealCluster::Nodes
+        } else {
+            RealCluster::Engine(cluster.kind.name())
+        };
+        RealSession { cluster, kind, roles: Roles::default() }
     }
 }
 
 impl Session for RealSession {
-    fn kind(&self) -> SessionKind {
-        if self.cluster.is_operator() {
-            SessionKind::Operator
-        } else if self.cluster.is_guest() {
-            SessionKind::Guest
-        } else {
-            SessionKind::Local
-        }
-    }
-
     fn backend(&mut self) -> &mut dyn CommandBackend {
         &mut self.cluster
+    }
+
+    fn real_cluster(&self) -> Option<RealCluster> {
+        Some(self.kind)
     }
 
     fn execute(
@@ -67,16 +66,14 @@ impl Session for RealSession {
         let result =
             self.roles.run(&mut self.cluster, parsed.command.clone(), |cluster, command| {
                 run(cluster, parsed.spec, command, progress)
+                    .map_err(|error| self.kind.refusal(&parsed, error))
             });
-        let error = match result {
-            Ok(response) => return Ok(response),
-            Err(error) if self.cluster.is_operator() => RealCluster::Nodes.refusal(&parsed, error),
-            Err(error) => RealCluster::Engine(self.cluster.kind.name()).refusal(&parsed, error),
-        };
-        if let Some(step) = LostStep::from_command(&parsed.command, &typed.text, &error) {
+        if let Err(error) = &result
+            && let Some(step) = LostStep::from_command(&parsed.command, &typed.text, error)
+        {
             step.spoil(self.cluster.open_transactions()?);
         }
-        Err(error)
+        result
     }
 
     fn take_reports(&mut self) -> Vec<Report> {
@@ -94,9 +91,6 @@ impl Session for RealSession {
     }
 
     fn save(&mut self, target: &SaveTarget, _: &mut dyn Progress) -> CommandResult {
-        if self.cluster.is_operator() {
-            return Err(unsupported("a recording").into());
-        }
         target.write_history(&self.cluster.history(), &self.cluster.title())
     }
 

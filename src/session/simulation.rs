@@ -44,7 +44,7 @@ use self::replay::{ReplayError, replay};
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
-use super::{CtrlC, Session, SessionKind};
+use super::{CtrlC, Session};
 use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
 use crate::command::settings::{self, Overrides};
@@ -163,10 +163,6 @@ impl Simulation {
 }
 
 impl Session for Simulation {
-    fn kind(&self) -> SessionKind {
-        SessionKind::Simulated
-    }
-
     fn backend(&mut self) -> &mut dyn CommandBackend {
         &mut self.player.cluster
     }
