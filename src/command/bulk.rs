@@ -60,7 +60,7 @@ pub(super) fn fill(
     let keys = keys as u64;
     let put_error =
         |FailedPut { number, last_sent, cause }| CommandError::Fill { number, last_sent, cause };
-    let mut puts = PutWindow::new();
+    let mut puts = PutWindow::default();
     for number in 1..=keys {
         if backend.must_stop() {
             break;
@@ -111,7 +111,7 @@ pub(super) fn load(
 
     let mut file = open(path, open_input, layout, backend.max_value())
         .map_err(|problem| file_error(problem, 0))?;
-    let mut puts = PutWindow::new();
+    let mut puts = PutWindow::default();
 
     // Start a put for each record, until the file ends, a record is invalid or the user interrupts.
     let mut last_line = 0;

@@ -17,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::command::{CommandBackend, Hints};
 
 /// The pending puts. They count as acknowledged in the order in which they were started.
+#[derive(Default)]
 pub(super) struct PutWindow {
     /// On a simulated cluster: the started puts, oldest first.
     in_flight: VecDeque<PendingPut>,
@@ -52,19 +53,6 @@ pub(super) struct FailedPut {
 }
 
 impl PutWindow {
-    pub fn new() -> Self {
-        PutWindow {
-            in_flight: VecDeque::new(),
-            batch: Vec::new(),
-            pending_keys: HashSet::default(),
-            pending_bytes: 0,
-            acknowledged: 0,
-            written: BTreeSet::new(),
-            ttls: 0,
-            took: Duration::ZERO,
-        }
-    }
-
     /// Starts a put, and waits until the window has a free slot. After an error no put is in
     /// flight.
     ///

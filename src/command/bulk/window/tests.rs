@@ -30,7 +30,7 @@ impl CommandBackend for BatchSizes {}
 /// Puts one key for each letter, and returns the sizes of the batches.
 fn batch_sizes(keys: &str, value_bytes: usize) -> Vec<usize> {
     let mut backend = BatchSizes::default();
-    let mut puts = PutWindow::new();
+    let mut puts = PutWindow::default();
     let value = vec![0; value_bytes];
     for (number, key) in (1..).zip(keys.bytes()) {
         assert!(puts.put(&mut backend, number, &[key], &value, &RequestOptions::default()).is_ok());
