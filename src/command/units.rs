@@ -258,6 +258,12 @@ pub(crate) fn check_range(setting: &'static str, given: usize, most: usize) -> R
     }
 }
 
+/// Checks the number of operations of a `benchmark`, if one is given.
+pub(crate) fn check_ops(ops: Option<u64>, most: usize) -> Result<(), Error> {
+    let Some(ops) = ops else { return Ok(()) };
+    check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), most)
+}
+
 /// The most rings that `balance` compares. The largest ring takes seconds to build.
 const MAX_VNODE_COUNTS: usize = 8;
 

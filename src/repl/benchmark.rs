@@ -8,7 +8,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::{OutputFormat, Printer};
 use crate::benchmark::{self, Format, Settings};
 use crate::command::render::TextStyle;
-use crate::command::units::check_range;
+use crate::command::units::check_ops;
 use crate::command::{CommandError, Response};
 use crate::session::{CtrlC, interrupt};
 
@@ -23,13 +23,7 @@ pub fn run(
     interrupt: &CtrlC,
     is_prompt: bool,
 ) -> Result<Response, CommandError> {
-    if let Some(ops) = ops {
-        check_range(
-            "the number of operations",
-            usize::try_from(ops).unwrap_or(usize::MAX),
-            MAX_OPS,
-        )?;
-    }
+    check_ops(ops, MAX_OPS)?;
 
     // The configuration has the initial number of nodes, but nodes may have joined or left since.
     let config = ClusterConfig { nodes: cluster.members().len(), ..cluster.config().clone() };

@@ -23,7 +23,7 @@ use super::{Session, verdict};
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };
-use crate::command::units::check_range;
+use crate::command::units::check_ops;
 use crate::command::{
     self, Command, CommandBackend, CommandError, CommandResult, Effect, Hints, Milestone,
     ParsedCommand, RealCluster, Response,
@@ -254,13 +254,7 @@ fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> CommandRes
 }
 
 fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> CommandResult {
-    if let Some(ops) = ops {
-        check_range(
-            "the number of operations",
-            usize::try_from(ops).unwrap_or(usize::MAX),
-            MAX_BENCHMARK_OPS,
-        )?;
-    }
+    check_ops(ops, MAX_BENCHMARK_OPS)?;
 
     // A given number of operations replaces the time limit.
     let duration = if ops.is_some() { Duration::MAX } else { Duration::SECOND };
