@@ -18,7 +18,7 @@
 //! before the *checkpoint*, such as those of a lesson, cannot be undone.
 //!
 //! While the web page lets time run, its `advance` is missing from the journal, so all travel
-//! starts with [`Simulation::stop_time`]. [`Simulation::execute`] does that for commands. The
+//! starts with [`Simulation::stop_time`]. `Simulation::execute` does that for typed commands. The
 //! methods that the page or a lesson calls directly do it themselves.
 
 use std::iter;
