@@ -162,8 +162,7 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
         .directory(&run.directory)
         .replicas(config.replicas)
         .vnodes(config.vnodes)
-        .cache_entries(config.cache_entries)
-        .sync(config.sync)
+        .store_options(config.store_options())
         .read_level(config.levels.read)
         .write_level(config.levels.write)
         .build()?;

@@ -6,6 +6,7 @@ use super::settings::StoreSettings;
 use super::{Error, KeyValueStore, open};
 use crate::error::Error as ClusterError;
 use crate::storage::cache::CacheLimit;
+use crate::storage::store::StoreOptions;
 use crate::storage::wal::SyncPolicy;
 use crate::types::{Level, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES};
 
@@ -86,6 +87,15 @@ impl Builder {
     /// value counts as its length plus 96 bytes. A cache miss costs one read from the WAL.
     pub fn cache_bytes(mut self, bytes: usize) -> Builder {
         self.settings.store.cache = CacheLimit::Bytes(bytes);
+        self
+    }
+
+    /// Sets all options of each server's storage, except the sizes that suit a shared store.
+    #[doc(hidden)]
+    pub fn store_options(mut self, mut options: StoreOptions) -> Builder {
+        options.shards = self.settings.store.shards;
+        options.wal.segment_bytes = self.settings.store.wal.segment_bytes;
+        self.settings.store = options;
         self
     }
 

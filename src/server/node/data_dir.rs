@@ -166,7 +166,7 @@ impl NodeDir {
     /// Returns the WAL's last topology, and whether the WAL is marked as rolled back.
     fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = self.directory.wal_identity(&self.name);
-        let options = self.settings.config.store_options(SHARDS).wal;
+        let options = self.settings.config.store_options().wal;
         let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, options)?;
         self.recovery_note = wal.recovery.note(&self.name);
         let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
@@ -206,7 +206,7 @@ impl NodeDir {
             id,
             name: Arc::clone(&self.name),
             uid: self.directory.wal_identity(&self.name).uid,
-            store: self.settings.config.store_options(SHARDS),
+            store: self.settings.config.store_options(),
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
@@ -277,9 +277,6 @@ fn choose_name(settings: &NodeSettings, names: &[String]) -> Result<Arc<str>, No
         _ => Err(NodeError::SeveralNodes { names: names.join(", "), directory }),
     }
 }
-
-/// The shards of the node's table. Only one thread uses it.
-const SHARDS: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -77,14 +77,14 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Returns the options of a node's store, whose table has this many `shards`.
-    pub fn store_options(&self, shards: usize) -> StoreOptions {
+    /// Returns the options of a node's store.
+    pub fn store_options(&self) -> StoreOptions {
         let wal = WalOptions {
             sync: self.sync,
             recover_prefix: self.recover_prefix,
             ..WalOptions::default()
         };
-        StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards }
+        StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards: SHARDS }
     }
 
     /// Fails if the ring's settings are out of range, because a node could not read such a topology
@@ -160,3 +160,6 @@ impl Capacity {
         bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64
     }
 }
+
+/// The shards of a node's table. Only one thread uses it.
+const SHARDS: usize = 16;

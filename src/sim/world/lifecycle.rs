@@ -151,7 +151,8 @@ impl World {
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
-        let mut options = self.config.store_options(self.test_options.table_shards);
+        let mut options = self.config.store_options();
+        options.shards = self.test_options.table_shards;
         options.wal.segment_bytes = self.test_options.segment_bytes;
         options
     }
