@@ -493,8 +493,8 @@ pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error 
         format!("{name} did not confirm the request ({why})")
     };
     let hint = if is_write {
-        "bring the nodes back or run `wait failover`, then write it again; do not repeat an \
-         `incr`, because it could count twice"
+        "bring the nodes back or run `wait failover`, then write it again if it is a `put` or a \
+         `del`; other writes, such as `incr`, could take effect twice"
     } else {
         "bring the nodes back or run `wait failover`, then try again"
     };
