@@ -125,7 +125,7 @@ pub(super) struct FormatFlag {
         long,
         value_name = "FORMAT",
         default_value = "text",
-        value_parser = one_of(benchmark::Format::ALL, benchmark::Format::name)
+        value_parser = format()
     )]
     pub(super) value: benchmark::Format,
 }
@@ -260,15 +260,9 @@ impl SharedFlags {
     }
 }
 
-/// Returns a parser of the names of `all`. The help and the completions list them.
-fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
-    all: [T; N],
-    name: fn(T) -> &'static str,
-) -> impl TypedValueParser<Value = T> {
-    let parse = move |word: String| {
-        all.into_iter().find(|value| name(*value) == word).ok_or("unknown name")
-    };
-    PossibleValuesParser::new(all.map(name)).try_map(parse)
+fn format() -> impl TypedValueParser<Value = benchmark::Format> {
+    PossibleValuesParser::new(benchmark::Format::NAMES)
+        .try_map(|name| benchmark::Format::from_name(&name).ok_or("unknown name"))
 }
 
 /// Returns a path parser that expands `~`, which shells do not do in `--save=~/a.html`.
@@ -288,9 +282,8 @@ fn expanded(path: PathBuf) -> PathBuf {
 
 /// Returns a parser of an engine's name. `sim` matches no [`EngineKind`], and so becomes `None`.
 fn engine() -> impl TypedValueParser<Value = EngineChoice> {
-    let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
-    PossibleValuesParser::new(names)
-        .map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|kind| kind.name() == name)))
+    let names = EngineKind::NAMES.into_iter().chain(["sim"]);
+    PossibleValuesParser::new(names).map(|name| EngineChoice(EngineKind::from_name(&name)))
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {

@@ -213,12 +213,12 @@ impl ArgKind {
         match self {
             // Keywords match in any case.
             Self::Setting => Some(settings::find(&text.to_ascii_lowercase())?.name.to_owned()),
-            Self::FileFormat => find_keyword(text, &FileFormat::ALL.map(FileFormat::name)),
-            Self::Delimiter => find_keyword(text, &Delimiter::ALL.map(Delimiter::name)),
-            Self::Workload => find_keyword(text, &Ycsb::ALL.map(Ycsb::name)),
-            Self::Scope => find_keyword(text, &HealScope::ALL.map(HealScope::name)),
-            Self::Stage => find_keyword(text, &KillStage::ALL.map(KillStage::name)),
-            Self::EventKind => find_keyword(text, &EventKind::ALL.map(EventKind::name)),
+            Self::FileFormat => find_keyword(text, &FileFormat::NAMES),
+            Self::Delimiter => find_keyword(text, &Delimiter::NAMES),
+            Self::Workload => find_keyword(text, &Ycsb::NAMES),
+            Self::Scope => find_keyword(text, &HealScope::NAMES),
+            Self::Stage => find_keyword(text, &KillStage::NAMES),
+            Self::EventKind => find_keyword(text, &EventKind::NAMES),
             Self::DiskState => find_keyword(text, &["full", "slow", "failing", "ok"]),
             Self::Switch => find_keyword(text, &["on", "off"]),
             Self::Failover => find_keyword(text, &["failover"]),

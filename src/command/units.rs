@@ -65,27 +65,16 @@ pub(crate) fn count(text: &str) -> Option<u64> {
 /// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or
 /// `eventual`.
 pub(crate) fn level(name: &str) -> Option<Level> {
-    for level in Level::ALL {
-        let mut names = level_aliases(level).into_iter().chain([level.name()]);
-        if names.any(|known| known.eq_ignore_ascii_case(name)) {
-            return Some(level);
-        }
-    }
-    None
-}
-
-/// Returns the other names of a consistency level.
-pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
-    match level {
-        Level::One => vec!["1", "eventual"],
-        Level::Two => vec!["2"],
-        Level::Three => vec!["3"],
-        Level::Four => vec!["4"],
-        Level::Five => vec!["5"],
-        Level::Six => vec!["6"],
-        Level::Seven => vec!["7"],
-        Level::Quorum => vec!["strong"],
-        Level::All => vec![],
+    match name.to_ascii_lowercase().as_str() {
+        "1" | "eventual" => Some(Level::One),
+        "2" => Some(Level::Two),
+        "3" => Some(Level::Three),
+        "4" => Some(Level::Four),
+        "5" => Some(Level::Five),
+        "6" => Some(Level::Six),
+        "7" => Some(Level::Seven),
+        "strong" => Some(Level::Quorum),
+        name => Level::from_name(name),
     }
 }
 

@@ -247,19 +247,17 @@ impl CursorWord<'_> {
             ArgKind::NewNode => vec![free_name(&names.nodes)],
             ArgKind::Key => names.keys.clone(),
             ArgKind::NodeOrKey => names.nodes.iter().chain(&names.keys).cloned().collect(),
-            ArgKind::Level => to_strings(Level::ALL.map(Level::name)),
+            ArgKind::Level => to_strings(Level::NAMES),
             ArgKind::Switch => to_strings(["on", "off"]),
             ArgKind::Failover => to_strings(["failover"]),
             ArgKind::Clients => to_strings(["stop"]),
             ArgKind::Setting => to_strings(SETTINGS.iter().map(|setting| setting.name)),
-            ArgKind::Scope => to_strings(HealScope::ALL.map(HealScope::name)),
-            ArgKind::EventKind => to_strings(EventKind::ALL.map(EventKind::name)),
-            ArgKind::Stage => to_strings(KillStage::ALL.map(KillStage::name)),
-            ArgKind::FileFormat => to_strings(FileFormat::ALL.map(FileFormat::name)),
-            ArgKind::Workload => to_strings(Ycsb::ALL.map(Ycsb::name)),
-            ArgKind::DiskState => {
-                to_strings(DiskFault::ALL.map(DiskFault::name).into_iter().chain(["ok"]))
-            }
+            ArgKind::Scope => to_strings(HealScope::NAMES),
+            ArgKind::EventKind => to_strings(EventKind::NAMES),
+            ArgKind::Stage => to_strings(KillStage::NAMES),
+            ArgKind::FileFormat => to_strings(FileFormat::NAMES),
+            ArgKind::Workload => to_strings(Ycsb::NAMES),
+            ArgKind::DiskState => to_strings(DiskFault::NAMES.into_iter().chain(["ok"])),
             _ => Vec::new(),
         }
     }

@@ -124,8 +124,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
     };
-    let ycsb =
-        args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
+    let ycsb = args.flag("--workload", Ycsb::from_name);
 
     // Reject flags that conflict, or that would have no effect.
     if ycsb.is_some()

@@ -10,9 +10,7 @@ pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
     let path = PathBuf::from(args.text()?);
     let layout = FileLayout {
         format: named_format(args),
-        delimiter: args.flag("--delimiter", |name| {
-            Delimiter::ALL.into_iter().find(|delimiter| delimiter.name() == name)
-        }),
+        delimiter: args.flag("--delimiter", Delimiter::from_name),
         key: args.flag_text("--key"),
         value: args.flag_text("--value"),
         no_header: args.has("--no-header"),
@@ -47,5 +45,5 @@ pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {
 }
 
 fn named_format(args: &Args) -> Option<FileFormat> {
-    args.flag("--as", |name| FileFormat::ALL.into_iter().find(|format| format.name() == name))
+    args.flag("--as", FileFormat::from_name)
 }

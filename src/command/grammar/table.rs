@@ -500,8 +500,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let name = args.text()?;
             let power_loss = args.has("--power-loss");
-            let at = args
-                .flag("--at", |word| KillStage::ALL.into_iter().find(|stage| stage.name() == word));
+            let at = args.flag("--at", KillStage::from_name);
             Ok(Command::Fault(FaultCommand::Kill { name, at, power_loss }))
         }),
     command(Break, "restart", Need::Administration, Writes, &[NODE])
@@ -552,8 +551,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
         .example("heal network")
         .build(|args| {
-            let scope =
-                args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
+            let scope = args.optional(HealScope::from_name);
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
         }),
     command(Break, "drop", Need::Faults, Writes, &[PERCENT])
@@ -620,8 +618,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let name = args.text()?;
             // The word is already validated, so `None` means `ok`.
-            let fault =
-                args.optional(|word| DiskFault::ALL.into_iter().find(|fault| fault.name() == word));
+            let fault = args.optional(DiskFault::from_name);
             Ok(Command::Fault(FaultCommand::Disk { name, fault }))
         }),
     command(Time, "advance", Need::Time, Waits, &[required("D", ArgKind::Duration)])

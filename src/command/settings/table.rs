@@ -11,7 +11,7 @@ use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::zone_layout::ZoneLayout;
 use kvsim_sim::api::{Capacity, ClusterConfig, ServiceTime};
 
-use super::value::{SettingValue as Value, count, duration, keyword, level, or_off};
+use super::value::{SettingValue as Value, count, duration, level, one_of, or_off};
 use super::{Change, Edit, Scope, Setting};
 use crate::command::numbers::{counted, duration_literal, plural, size_literal};
 use crate::command::{paths, units};
@@ -200,7 +200,7 @@ pub const SETTINGS: &[Setting] = &[
         change: Change::Stored,
         scope: Scope::Nodes,
         parse: |text| {
-            let policy = keyword(text, &SyncPolicy::ALL, SyncPolicy::name)?;
+            let policy = SyncPolicy::from_name(text).ok_or_else(|| one_of(&SyncPolicy::NAMES))?;
             edit(move |config| config.sync = policy)
         },
         get: |config| Value::Text(config.sync.name().to_owned()),
@@ -282,7 +282,8 @@ pub const SETTINGS: &[Setting] = &[
         choices: &ServiceTime::NAMES,
         needs_capacity: true,
         parse: |text| {
-            let service = keyword(text, &ServiceTime::ALL, ServiceTime::name)?;
+            let service =
+                ServiceTime::from_name(text).ok_or_else(|| one_of(&ServiceTime::NAMES))?;
             edit_capacity(move |capacity| capacity.service = service)
         },
         get: |config| Value::Text(capacity(config).service.name().to_owned()),

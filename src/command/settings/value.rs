@@ -57,17 +57,10 @@ pub(super) fn duration(text: &str, range: RangeInclusive<Duration>) -> Result<Du
     }
 }
 
-/// Parses the name of one of `all`, ignoring case.
-pub(super) fn keyword<T: Copy>(
-    text: &str,
-    all: &[T],
-    name: fn(T) -> &'static str,
-) -> Result<T, String> {
-    let found = all.iter().copied().find(|value| name(*value).eq_ignore_ascii_case(text));
-    found.ok_or_else(|| {
-        let names: Vec<_> = all.iter().map(|value| format!("`{}`", name(*value))).collect();
-        format!("expected one of {}", list(&names))
-    })
+/// Returns the error for a word that is none of `names`.
+pub(super) fn one_of(names: &[&str]) -> String {
+    let names: Vec<_> = names.iter().map(|name| format!("`{name}`")).collect();
+    format!("expected one of {}", list(&names))
 }
 
 pub(super) fn level(text: &str) -> Result<Level, String> {

@@ -102,13 +102,6 @@ named_enum! {
     }
 }
 
-impl ErrorCode {
-    /// Returns the code with this name, such as `KV-E201`.
-    pub fn from_name(name: &str) -> Option<ErrorCode> {
-        ErrorCode::ALL.into_iter().find(|code| code.name() == name)
-    }
-}
-
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())

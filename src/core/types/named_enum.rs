@@ -28,6 +28,12 @@ macro_rules! named_enum {
             #[allow(dead_code, reason = "few enums list their names")]
             $vis const NAMES: [&'static str; [$($name),+].len()] = [$($name),+];
 
+            /// Returns the variant with this name.
+            #[allow(dead_code, reason = "few enums are parsed")]
+            $vis fn from_name(name: &str) -> Option<$type> {
+                $type::ALL.into_iter().find(|variant| variant.name() == name)
+            }
+
             /// Returns the variant's name.
             $vis fn name(self) -> &'static str {
                 match self {
@@ -54,8 +60,8 @@ macro_rules! serde_by_name {
                 deserializer: D,
             ) -> Result<$type, D::Error> {
                 let name = <String as serde::Deserialize>::deserialize(deserializer)?;
-                let found = $type::ALL.into_iter().find(|variant| variant.name() == name);
-                found.ok_or_else(|| serde::de::Error::custom(format_args!("unknown name {name:?}")))
+                $type::from_name(&name)
+                    .ok_or_else(|| serde::de::Error::custom(format_args!("unknown name {name:?}")))
             }
         }
     };

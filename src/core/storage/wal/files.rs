@@ -57,7 +57,7 @@ impl FileName {
         if name == UNSYNCED {
             return Some(FileName::Unsynced);
         }
-        if let Some(loss) = LossMarker::ALL.into_iter().find(|loss| loss.name() == name) {
+        if let Some(loss) = LossMarker::from_name(name) {
             return Some(FileName::Marker(loss));
         }
 
