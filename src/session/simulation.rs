@@ -513,27 +513,20 @@ impl Simulation {
         let is_recording = self.cluster().inspect().is_recording();
         let options = self.player.cluster.world_view().test_options;
         let interrupt = &self.interrupt;
+        let disk = self.directory.as_ref().map(|directory| Arc::clone(&directory.disk));
+        let build = |backing| {
+            let player =
+                replay(config, options, backing, is_recording, &mut past, interrupt, progress)?;
+            if let Some(disk) = disk {
+                store_settings(&*disk, &past, player.cluster.config())?;
+            }
+            Ok(player)
+        };
         self.player = match &mut self.directory {
-            None => {
-                let backing = Backing::Memory;
-                replay(config, options, backing, is_recording, &mut past, interrupt, progress)?
-            }
             Some(directory) => {
-                let disk = Arc::clone(&directory.disk);
-                directory.rebuild(&self.player.cluster.members(), interrupt, |backing| {
-                    let player = replay(
-                        config,
-                        options,
-                        backing,
-                        is_recording,
-                        &mut past,
-                        interrupt,
-                        progress,
-                    )?;
-                    store_settings(&*disk, &past, player.cluster.config())?;
-                    Ok(player)
-                })?
+                directory.rebuild(&self.player.cluster.members(), interrupt, build)?
             }
+            None => build(Backing::Memory)?,
         };
         self.journal.move_to(cursor, past);
         Ok(())
