@@ -141,8 +141,8 @@ impl Parameters {
                 Ok(limit @ 1..=MAX_KEYS) => self.limit = Some(limit),
                 _ => return Err(invalid("a number from 1 to 10000")),
             },
-            // `parse` has rejected unknown names, so only `force` is left.
-            _ => self.force = text.parse().map_err(|_| invalid("`true` or `false`"))?,
+            "force" => self.force = text.parse().map_err(|_| invalid("`true` or `false`"))?,
+            _ => unreachable!("a route allows `{name}`, which has no parser"),
         }
         Ok(())
     }

@@ -139,22 +139,42 @@ impl SessionControl<'_> {
             return Ok(effects);
         }
 
-        // Most settings are read from the configuration whenever they are needed. The nodes and
-        // the network have copies of these.
-        if new.sync != old.sync {
-            effects.notes = set_sync(self.world, new.sync)?;
+        // The pattern names every field, so that the compiler asks how a new one takes effect.
+        let ClusterConfig {
+            // The nodes and the network have copies of these.
+            sync,
+            cache_entries,
+            hedge,
+            ref latency,
+            // These are read from the configuration whenever they are needed.
+            capacity,
+            levels: _,
+            timeout: _,
+            max_value: _,
+            miss_cost: _,
+            // These cannot change.
+            nodes: _,
+            zones: _,
+            replicas: _,
+            vnodes: _,
+            seed: _,
+            hints: _,
+            recover_prefix: _,
+        } = new;
+        if sync != old.sync {
+            effects.notes = set_sync(self.world, sync)?;
         }
         for node in self.world.hosts.nodes_mut() {
-            effects.evicted += node.set_cache_entries(new.cache_entries) as u64;
-            node.set_hedge(new.hedge);
+            effects.evicted += node.set_cache_entries(cache_entries) as u64;
+            node.set_hedge(hedge);
         }
-        if new.latency != old.latency {
-            effects.notes.extend(self.world.set_normal_latency(new.latency.clone()));
+        if *latency != old.latency {
+            effects.notes.extend(self.world.set_normal_latency(latency.clone()));
         }
 
         // `queue`, `shed` and others are parts of the capacity, and are dropped with it.
-        if let (Some(capacity), None) = (old.capacity, new.capacity)
-            && capacity != Capacity::new(capacity.rate)
+        if let (Some(dropped), None) = (old.capacity, capacity)
+            && dropped != Capacity::new(dropped.rate)
         {
             let note = "the other settings for busy nodes are back to their defaults";
             effects.notes.push(note.to_owned());

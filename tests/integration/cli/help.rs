@@ -4,6 +4,7 @@
 use kvsim::command::grammar::{HelpSubject, SPECS, find as find_spec};
 use kvsim::command::help::text as help_text;
 use kvsim::command::parse;
+use kvsim::command::settings::{Change, SETTINGS};
 use kvsim::command::split::statements;
 use kvsim_sim::record::trace::EventKind;
 
@@ -289,4 +290,13 @@ fn interactive_pipe_drops_no_line() {
     let said = text(&output.expect("the program").stdout);
     assert!(said.contains("is not closed"), "{said}");
     assert!(said.contains("PUT b = 2"), "{said}");
+}
+
+#[test]
+fn config_help_names_settings_that_are_not_simply_live() {
+    let summary = find_spec("config").expect("config").summary;
+    for setting in SETTINGS {
+        let is_named = summary.contains(&format!("`{}`", setting.name));
+        assert_eq!(is_named, setting.change != Change::Live, "{}", setting.name);
+    }
 }

@@ -6,7 +6,7 @@
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, Version, escape};
+use kvsim_core::types::{Key, KeyChange, Version, escape};
 
 use super::tape::{GroupId, Pool};
 use super::{Allowance, Recorder, key_text};
@@ -76,7 +76,10 @@ impl Recorder {
         let key = key_text(key);
         let value = match &request.op {
             ClientOp::Put { value, .. } => value.as_ref().map(ShortValue::text),
-            ClientOp::Change { change, .. } => change.value().map(ShortValue::text),
+            ClientOp::Change { change, .. } => match change {
+                KeyChange::Write { value, .. } => value.as_ref().map(ShortValue::text),
+                KeyChange::Increment(_) => None,
+            },
             ClientOp::Get | ClientOp::Delete | ClientOp::Transaction(_) => None,
         };
         let start = OperationStart {
