@@ -221,14 +221,9 @@ pub enum Response {
     /// `config NAME VALUE`
     #[serde(skip)]
     Configured(SettingChange),
-    /// `config NAME VALUE` that has replayed the session's `commands` on a new cluster.
+    /// `config NAME VALUE` that has replayed the session on a new cluster.
     #[serde(skip)]
-    Replayed {
-        change: SettingChange,
-        commands: usize,
-        before: ClusterSummary,
-        after: ClusterSummary,
-    },
+    Replayed { change: SettingChange, replayed: ReplayReport },
     /// `clock`
     Clock {
         #[serde(rename = "virtual_us")]
@@ -531,9 +526,25 @@ impl SettingChange {
     }
 }
 
+/// The result of replaying a session on a cluster of another shape.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct ReplayReport {
+    /// The number of commands that were replayed, without inspections.
+    pub commands: usize,
+    /// The number of those that now succeed, fail or read differently.
+    pub differences: usize,
+    #[serde(skip)]
+    pub before: ClusterSummary,
+    #[serde(flatten)]
+    pub after: ClusterSummary,
+}
+
 /// The numbers by which `config` compares two clusters.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct ClusterSummary {
+    /// The number of nodes now. The JSON field `nodes` is the setting: their number at the start.
+    #[serde(rename = "members")]
+    pub nodes: usize,
     /// The largest share of the ring that a node owns; 0 without nodes.
     pub largest_share: f64,
     /// The number of keys on the nodes that are up.

@@ -191,8 +191,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => merge(settings.iter().map(setting)),
         Response::Configured(change) => setting_change(change),
-        Response::Replayed { change, commands, after, .. } => {
-            merge([setting_change(change), json!({ "commands": commands }), derived(after)])
+        Response::Replayed { change, replayed } => {
+            merge([setting_change(change), derived(replayed)])
         }
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {

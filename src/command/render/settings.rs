@@ -1,8 +1,8 @@
 //! Renders the responses to `config`.
 
 use super::TextWriter;
-use crate::command::numbers::{counted, grouped, percent};
-use crate::command::response::{ClusterSummary, SettingChange};
+use crate::command::numbers::{counted, grouped, percent, plural};
+use crate::command::response::{ReplayReport, SettingChange};
 use crate::command::settings::SettingReport;
 
 /// Shows one setting with its meaning, or a table of several.
@@ -37,16 +37,18 @@ pub(super) fn changed(out: &mut TextWriter, SettingChange { old, new, effects }:
     }
 }
 
-/// Shows a change that has replayed the session's `commands` on a new cluster, with the numbers
-/// that differ.
-pub(super) fn replayed(
-    out: &mut TextWriter,
-    change: &SettingChange,
-    commands: usize,
-    before: &ClusterSummary,
-    after: &ClusterSummary,
-) {
+/// Shows a change that has replayed the session on a new cluster, with the numbers that differ.
+pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, report: &ReplayReport) {
+    let ReplayReport { commands, differences, before, after } = *report;
     changed(out, change);
+    // For `config nodes`, the first line has said as much.
+    if after.nodes != before.nodes && change.new.setting.name != "nodes" {
+        out.line(&format!(
+            "The cluster now has {} (was {}).",
+            plural(after.nodes, "node"),
+            before.nodes
+        ));
+    }
     let [old_share, share] = [before.largest_share, after.largest_share].map(percent);
     if after.largest_share > 0.0 && share != old_share {
         out.line(&format!("The largest share of the ring is {share} (was {old_share})."));
@@ -56,6 +58,8 @@ pub(super) fn replayed(
         out.line(&format!("The nodes that are up hold {keys} (was {}).", grouped(before.keys)));
     }
     if commands > 0 {
-        out.dim(&format!("Replayed {} on the new cluster.", counted(commands as u64, "command")));
+        let commands = counted(commands as u64, "command");
+        let verdict = if differences == 0 { ", and no outcome changed" } else { "" };
+        out.dim(&format!("Replayed {commands} on the new cluster{verdict}."));
     }
 }

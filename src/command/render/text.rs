@@ -139,9 +139,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Settings(all) => settings::list(out, all),
         Response::Configured(change) => settings::changed(out, change),
-        Response::Replayed { change, commands, before, after } => {
-            settings::replayed(out, change, *commands, before, after)
-        }
+        Response::Replayed { change, replayed } => settings::replayed(out, change, replayed),
         Response::Clock { now, event_hash } => out.line(&format!(
             "The time is {}, and the event hash is {event_hash:016x}.",
             clock(*now)

@@ -28,7 +28,7 @@ pub const SETTINGS: &[Setting] = &[
             edit(move |config| config.nodes = nodes as usize)
         },
         get: |config| Value::Number(Some(config.nodes as u64)),
-        meaning: |config| format!("The session starts with {}", plural(config.nodes, "node")),
+        meaning: |config| format!("The cluster starts with {}", plural(config.nodes, "node")),
         ..USUAL
     },
     Setting {
@@ -43,8 +43,7 @@ pub const SETTINGS: &[Setting] = &[
         },
         get: |config| Value::Text(config.zones.to_string()),
         meaning: |config| {
-            let nodes = plural(config.nodes, "node");
-            format!("The session starts with {nodes} in {}", plural(config.zones.count(), "zone"))
+            format!("The cluster starts with {}", plural(config.zones.count(), "zone"))
         },
         ..USUAL
     },
@@ -187,7 +186,7 @@ pub const SETTINGS: &[Setting] = &[
             latency if *latency == Latency::NETWORK => {
                 "A message normally takes about 0.5 ms".to_owned()
             }
-            latency => format!("The normal latency is {latency}"),
+            latency => format!("The normal latency is {latency}, in milliseconds"),
         },
         ..USUAL
     },

@@ -102,7 +102,9 @@ impl Player {
             let open_input = |_: &Path| inputs::reopen(input.clone());
             let old = entry.outcome;
             let result = self.play_command(entry, &command, effect, &open_input, progress);
-            if old.fingerprint.is_some() && entry.outcome.result != old.result {
+            // Looking changes nothing, not even the report of a later replay.
+            let is_compared = old.fingerprint.is_some() && effect != Effect::Looks;
+            if is_compared && entry.outcome.result != old.result {
                 self.differences.push(difference(entry, &result, old.result));
             }
             return;

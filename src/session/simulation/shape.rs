@@ -14,8 +14,8 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::Simulation;
 use super::journal::command_texts;
 use super::replay::ReplayError;
-use crate::command::numbers::counted;
-use crate::command::response::{ClusterSummary, SettingChange};
+use crate::command::numbers::{counted, plural};
+use crate::command::response::{ClusterSummary, ReplayReport, SettingChange};
 use crate::command::settings::{self, Change, Override};
 use crate::command::{CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::Progress;
@@ -32,7 +32,8 @@ impl Simulation {
         let mut report = SettingChange::new(change.setting, &self.player.start, &config);
         let before = summary(self.cluster());
         if config == *self.player.start {
-            return Ok(Response::Replayed { change: report, commands: 0, before, after: before });
+            let replayed = ReplayReport { commands: 0, differences: 0, before, after: before };
+            return Ok(Response::Replayed { change: report, replayed });
         }
 
         self.check_directory(&report, &config, confirmed)?;
@@ -40,8 +41,18 @@ impl Simulation {
         let commands = command_texts(past.iter().filter(|entry| entry.shape().is_none())).len();
         self.rebuild(config, self.journal.cursor(), past, progress).map_err(cannot_replay)?;
 
-        report.effects.notes = first_differences(mem::take(&mut self.player.differences));
-        Ok(Response::Replayed { change: report, commands, before, after: summary(self.cluster()) })
+        let after = summary(self.cluster());
+        let differences = mem::take(&mut self.player.differences);
+        let replayed = ReplayReport { commands, differences: differences.len(), before, after };
+        report.effects.notes = first_differences(differences);
+        report.effects.notes.extend(too_few_nodes(self.cluster()));
+        if let Some(directory) = &self.directory {
+            let path = directory.name();
+            self.note(format!(
+                "this has replaced the data in {path}; `back` undoes it until you exit"
+            ));
+        }
+        Ok(Response::Replayed { change: report, replayed })
     }
 
     /// Returns a confirmation prompt if `change` would rebuild the data directory.
@@ -51,10 +62,7 @@ impl Simulation {
         if config == *self.player.start {
             return None;
         }
-        Some(format!(
-            "Replay this session on a new cluster? This also changes the data in {}.",
-            directory.name()
-        ))
+        Some(format!("Replay this session, and replace the data in {}?", directory.name()))
     }
 
     /// Fails unless the data directory, if there is one, may be rebuilt with `config`.
@@ -93,13 +101,28 @@ impl Simulation {
 fn summary(cluster: &Cluster) -> ClusterSummary {
     let ring = cluster.inspect().ring();
     ClusterSummary {
+        nodes: ring.owners.len(),
         largest_share: ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max),
         keys: cluster.inspect().count(),
     }
 }
 
+/// Returns a note if there are not enough nodes for all replicas of a key.
+fn too_few_nodes(cluster: &Cluster) -> Option<String> {
+    let nodes = cluster.members().len();
+    let replicas = usize::from(cluster.config().replicas);
+    if nodes >= replicas {
+        return None;
+    }
+    let [nodes, replicas] = [plural(nodes, "node"), plural(replicas, "replica")];
+    Some(format!(
+        "a key cannot have {replicas} on {nodes}; add more with `addnode` or `config nodes`"
+    ))
+}
+
 /// Keeps the first few notes on results that differ, and counts the others.
 fn first_differences(mut notes: Vec<String>) -> Vec<String> {
+    notes.dedup();
     if notes.len() > MAX_DIFFERENCES {
         let more = counted((notes.len() - MAX_DIFFERENCES) as u64, "more command");
         notes.truncate(MAX_DIFFERENCES);

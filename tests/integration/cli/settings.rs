@@ -307,6 +307,7 @@ fn new_directory_changes_shape_after_confirmation() {
     let output = run("put a 1; config nodes 6; config nodes; config zones 2,2 --yes");
     assert!(output.contains("\nnodes 3\n"), "{output}");
     assert!(output.contains("confirm with `config nodes 6 --yes`"), "{output}");
+    assert_eq!(output.matches("`back` undoes it until you exit").count(), 1, "{output}");
 
     let reopened = run("get a -q; config zones; config nodes");
     assert!(reopened.starts_with("1\nzones 2,2\n"), "{reopened}");
