@@ -450,12 +450,15 @@ impl HelpSubject {
         name.split([' ', '-']).find_map(HelpSubject::find_word)
     }
 
-    /// Finds the command with this name, or else the topic.
+    /// Finds the command with this name, or else the topic. Other settings lead to `config`.
     fn find_word(word: &str) -> Option<HelpSubject> {
-        match find(word) {
-            Some(spec) => Some(HelpSubject::Command(spec)),
-            None => topics::find(word).map(HelpSubject::Topic),
+        if let Some(spec) = find(word) {
+            return Some(HelpSubject::Command(spec));
         }
+        if let Some(topic) = topics::find(word) {
+            return Some(HelpSubject::Topic(topic));
+        }
+        settings::find(word).and(find("config")).map(HelpSubject::Command)
     }
 
     /// Returns the name of the command or topic that is nearest to `typed`.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::grammar::{self, ArgKind, Args, Command, Effect, Spec};
 use super::split::{Statement, Word, joined};
-use super::{UsageError, escape, suggest, topics};
+use super::{UsageError, escape, settings, suggest, topics};
 
 /// A command with its specification.
 #[derive(Clone, Debug)]
@@ -69,6 +69,10 @@ fn suggest_line(typed: &str, arguments: &[Word]) -> Option<String> {
 
     let command = match suggest::synonym(typed) {
         Some(command) => command,
+        None if let Some(setting) = settings::find(typed) => {
+            let name = Word { bytes: setting.name.into(), quoted: false };
+            return Some(with_arguments("config", std::iter::once(name).chain(arguments.to_vec())));
+        }
         None if topics::find(typed).is_some() => return Some(format!("help {typed}")),
         None => grammar::nearest(typed)?,
     };

@@ -31,7 +31,7 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<Overrides, S
         if let Some(flags) = line.strip_prefix("# with:") {
             return read(flags, access);
         }
-        if !line.starts_with('#') {
+        if !line.starts_with('#') && !line.trim().is_empty() {
             break;
         }
     }

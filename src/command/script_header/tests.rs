@@ -11,7 +11,7 @@ fn header_sets_cluster_options() {
     };
 
     assert_eq!(
-        shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"),
+        shape("\u{feff}# What to look at.\r\n\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"),
         Ok((5, 7))
     );
     assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok((3, 1)), "only comments stand before it");

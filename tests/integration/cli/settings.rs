@@ -428,3 +428,11 @@ fn failed_dump_spoils_its_transaction_in_a_replay() {
     let output = printed("begin; put a 1; dump - --via @last; config seed 2; commit; count", &[]);
     assert!(output.contains("\n0 keys\n"), "{output}");
 }
+
+#[test]
+fn name_of_a_setting_leads_to_config() {
+    assert!(printed("replicas 5", &[]).contains("did you mean `config replicas 5`?"));
+    for (name, _) in SETTINGS {
+        assert!(run(&format!("help {name}"), &[]).status.success(), "{name}");
+    }
+}
