@@ -6,9 +6,12 @@
 
 use std::env;
 
+use kvsim_core::types::prose::list;
 use kvsim_sim::api::ErrorCode;
 
+use super::setting_flags;
 use crate::command::render::TimeBase;
+use crate::command::settings::{Overrides, SETTINGS, Scope, Setting};
 use crate::engine::live::{NodeAddr, UndecidedPeers};
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::repl::spinner::Spinner;
@@ -167,7 +170,7 @@ fn open_session(
 
     // External kvsim nodes have their own greeting.
     let is_operator = cluster.is_operator();
-    let (opening, notes, suggestions) = match cluster.own_nodes() {
+    let (opening, mut notes, suggestions) = match cluster.own_nodes() {
         Some(nodes) if is_operator => {
             (vec![nodes.opening()?], nodes.take_notes(), NODE_SUGGESTIONS.to_owned())
         }
@@ -177,11 +180,27 @@ fn open_session(
             suggestions(&cluster),
         ),
     };
+    notes.extend(ignored_settings(&options.simulation.given, &cluster));
     let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
     output.greet(&opening, &notes, suggestions);
 
     let version = cluster.version.clone();
     Ok((Repl::new(Box::new(RealSession::new(cluster)), output, target, options), version))
+}
+
+/// Returns a note on the settings of a script's header that `cluster` does not take. As flags, they
+/// would have been refused.
+fn ignored_settings(given: &Overrides, cluster: &EngineCluster) -> Option<String> {
+    let is_local = cluster.directory().is_some();
+    let applies = |setting: &Setting| {
+        setting.scope == Scope::Clients || is_local && setting_flags::sizes_engine(setting)
+    };
+    let ignored = SETTINGS.iter().filter(|setting| given.has(setting.name) && !applies(setting));
+    let flags: Vec<_> = ignored.map(|setting| format!("`--{}`", setting.name)).collect();
+    if flags.is_empty() {
+        return None;
+    }
+    Some(format!("this cluster ignores {} in the `# with:` line", list(&flags)))
 }
 
 fn suggestions(cluster: &EngineCluster) -> String {

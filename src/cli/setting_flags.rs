@@ -30,9 +30,13 @@ pub(super) fn seed(command: Command) -> Command {
     add(command, |setting| setting.name == "seed")
 }
 
-/// Adds the flags that size a real cluster which kvsim starts.
 pub(super) fn for_engines(command: Command) -> Command {
-    add(command, |setting| matches!(setting.name, "nodes" | "replicas"))
+    add(command, sizes_engine)
+}
+
+/// Returns true for a setting that sizes a real cluster which kvsim starts.
+pub(super) fn sizes_engine(setting: &Setting) -> bool {
+    matches!(setting.name, "nodes" | "replicas")
 }
 
 pub(super) fn for_clients(command: Command) -> Command {

@@ -95,3 +95,15 @@ fn write_keys(server: &Server) {
     let lines: Vec<_> = (1..=300).map(|number| format!("key{number}\t{number}\n")).collect();
     fs::write(server.folder.path().join("keys.tsv"), lines.concat()).unwrap();
 }
+
+#[test]
+#[ignore = "slow"]
+fn header_names_the_settings_that_an_engine_ignores() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "# with: --nodes 1 --read one --seed 2 --max-value 1\nnodes\n";
+    std::fs::write(folder.path().join("a.kvsim"), script).unwrap();
+    let mut command = crate::cli::kvsim(folder.path());
+    let output = command.args(["run", "a.kvsim", "--engine", "kvsim"]).output().unwrap();
+    let notes = crate::cli::text(&output.stderr);
+    assert!(notes.contains("ignores `--seed` and `--max-value` in"), "{notes}");
+}
