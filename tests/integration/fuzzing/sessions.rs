@@ -21,8 +21,9 @@ pub fn judge_looks(bytes: &[u8]) {
     while !supply.is_empty() {
         let form = supply.one_of(FORMS);
         may_be_in_transaction |= form.starts_with("begin") && !form.contains("commit");
-        // Going back may undo a commit.
-        may_be_in_transaction |= ["back", "goto", "redo"].iter().any(|name| form.contains(name));
+        // Going back may undo a commit, and even a failed `switch` enters a transaction.
+        may_be_in_transaction |=
+            ["back", "goto", "redo", "switch"].iter().any(|name| form.contains(name));
         let line = command(form, &mut supply);
         // In a transaction these two are steps, which fail.
         let look = match supply.one_of(LOOKS) {
