@@ -557,6 +557,6 @@ mod long {
             (ending, &summary["ok"], &summary["seeds"]),
             (CampaignStatus::BelowFloor, &false.into(), &2_000.into())
         );
-        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 8, "{summary}");
+        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 9, "{summary}");
     }
 }
