@@ -203,9 +203,11 @@ impl Survey {
         }
         // A new node begins to serve before its ring change has made it a member.
         let Some(id) = peer.status.number else { return false };
-        self.peers.iter().any(|Peer { ring, .. }| {
-            ring.ring_change.is_some() && ring.members.iter().all(|member| member.number != id)
-        })
+        let rings = || self.peers.iter().map(|peer| &peer.ring);
+        let lacks_peer = |ring: &RingPage| ring.members.iter().all(|member| member.number != id);
+        // The change may have been aborted after the status was read. The node then tries again.
+        let is_between_attempts = peer.status.state == NodeState::Up && rings().all(lacks_peer);
+        is_between_attempts || rings().any(|ring| ring.ring_change.is_some() && lacks_peer(ring))
     }
 
     fn newest_ring(&self) -> Result<RoutingTable, Error> {

@@ -131,6 +131,10 @@ impl NodeLoop {
             Some(NodeOutage::Wal(failure)) => NodeState::from_failed_log(&failure),
             Some(NodeOutage::Joining) => NodeState::Joining,
             Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => NodeState::Recovering,
+            // Its join was aborted, and it is about to try again.
+            Some(NodeOutage::Removed) | None if !self.is_member && !self.is_in_next_ring() => {
+                NodeState::Joining
+            }
             Some(NodeOutage::Removed) => NodeState::Leaving,
             Some(NodeOutage::ShuttingDown) => NodeState::Stopping,
             // A node serves while it hands over its keys.
