@@ -45,6 +45,18 @@ fn interrupted_ring_change_continues() {
 }
 
 #[test]
+fn interrupted_repair_continues() {
+    let mut cluster = cluster_of(3, small(1));
+    let flag = stopped(&mut cluster);
+    assert!(matches!(cluster.repair(), Err(Error::ChangeUnfinished { .. })));
+
+    flag.store(false, Ordering::Relaxed);
+    cluster.advance(Duration::SECOND);
+    assert!(!cluster.inspect().is_changing());
+    assert_sound(&mut cluster);
+}
+
+#[test]
 fn interrupt_stops_advance() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_put(b"a", b"1", &kvsim::simulator::RequestOptions::default()).unwrap();

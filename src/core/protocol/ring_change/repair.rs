@@ -302,15 +302,20 @@ impl Repair {
             return;
         }
 
-        for (index, group) in self.groups.iter_mut().enumerate() {
-            // Add up the digests of the group's parts, for each owner.
-            let mut sums = vec![RangeDigest::default(); group.owners.len()];
-            for part in self.parts.values().filter(|part| part.group == index) {
-                for (sum, owner) in sums.iter_mut().zip(&group.owners) {
-                    sum.add(part.digests.get(owner).copied().unwrap_or_default());
-                }
+        // Add up the digests of each group's parts, for each owner. A large cluster has tens of
+        // thousands of groups and as many parts, so each part is visited only once.
+        let mut sums_by_group: Vec<Vec<RangeDigest>> = Vec::new();
+        for group in &self.groups {
+            sums_by_group.push(vec![RangeDigest::default(); group.owners.len()]);
+        }
+        for part in self.parts.values() {
+            let owners = &self.groups[part.group].owners;
+            for (sum, owner) in sums_by_group[part.group].iter_mut().zip(owners) {
+                sum.add(part.digests.get(owner).copied().unwrap_or_default());
             }
+        }
 
+        for (group, sums) in self.groups.iter_mut().zip(sums_by_group) {
             group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
             group.gets_floor = group.tombstones > 0
                 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
