@@ -40,9 +40,11 @@ pub static SPECS: &[Spec] = &[
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION])
         .summary(
             "Writes a value to the key's replicas, and waits until enough of them have \
-             acknowledged it (by default a quorum, 2 of 3). The time shown is that wait. The node \
-             in brackets is the first replica that stored the value. If a replica is down, the \
-             coordinator keeps the write as a hint and delivers it later (see `help hint`).",
+             acknowledged it (by default a quorum, 2 of 3). The time shown is that wait. The \
+             simulator then also waits for the other healthy replicas, unless the level is below a \
+             majority. The node in brackets is the first replica that stored the value. If a \
+             replica is down, the coordinator keeps the write as a hint and delivers it later (see \
+             `help hint`).",
         )
         .example("put apple 1")
         .build(|args| {

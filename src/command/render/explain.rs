@@ -95,7 +95,7 @@ fn explained_request(
         out.dim(&format!("The coordinator did not ask {}.", list(&not_asked)));
     }
     if messages.iter().any(|message| message.end == MessageEnd::InFlight) {
-        out.dim("Some messages are still in flight, and `advance 1s` delivers them.");
+        out.dim("The diagram ends at the response, when some messages were still in flight.");
     }
     suggest_midpoint(out, operation, trace);
 }

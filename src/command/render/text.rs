@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! [node1] PUT apple = red
-//! Stored on node1 and node3 in 1.2 ms (node2 is down).
+//! Stored on node1 and node3 (node2 is down). Acknowledged after 1.2 ms.
 //! ```
 //!
 //! [`render`] picks a function for each kind of [`Response`]. The short outputs are in this file,
@@ -88,8 +88,14 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&format!("`{request}`, a request of the stopped command, has ended:"));
             write_response(out, response);
         }
-        Response::PutMany(results) => key_results(out, results, "Wrote", mput_key),
-        Response::GetMany(results) => key_results(out, results, "Read", get_line),
+        Response::PutMany(results) => {
+            let (keys, took) = key_results(out, results, mput_key);
+            out.dim(&format!("Wrote {keys}. {}", acknowledged(took)));
+        }
+        Response::GetMany(results) => {
+            let (keys, took) = key_results(out, results, get_line);
+            out.dim(&format!("Read {keys} in {}.", timespan(took)));
+        }
         Response::Loaded(load) => loaded(out, load),
         Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
         Response::Where { key, placement, verbose } => {
@@ -298,7 +304,7 @@ fn put_or_delete_heading(operation: &str, report: &WriteReport) -> String {
     heading
 }
 
-/// Writes a line such as `Stored on node1 and node3 in 1.2 ms (node2 is down).`
+/// Writes a line such as `Stored on node1 and node3 (node2 is down). Acknowledged after 1.2 ms.`
 fn put_or_delete_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let stored_on = report.stored_on();
     // A real store may count its acknowledgements without naming them.
@@ -310,24 +316,21 @@ fn put_or_delete_details(out: &mut TextWriter, verb: &str, report: &WriteReport)
     } else {
         line += &list(&stored_on);
     }
-    line.extend([" in ", &timespan(report.took.into())]);
 
-    // Only the simulator also knows the replicas that stored the write after the response.
-    let knows_all_copies = unnamed == 0 && out.base == TimeBase::Virtual;
+    // Only the simulator waits for the replicas that store the write after the response, and it
+    // does not below a majority.
+    let knows_all_copies =
+        unnamed == 0 && out.base == TimeBase::Virtual && !report.is_below_majority();
     let reasons = why_not_stored(report, &stored_on, knows_all_copies);
     if !reasons.is_empty() {
         line += &format!(" ({reasons})");
     }
-    line.push('.');
+    line.extend([". ", &acknowledged(report.took.into())]);
 
     let hinted: Vec<&str> =
         report.hinted.iter().map(|name| &**name).filter(|name| !stored_on.contains(name)).collect();
     if !hinted.is_empty() {
         line += &format!(" Kept a hint for {}.", list(&hinted));
-    }
-    let is_below_quorum = report.needed < Level::Quorum.need(report.replicas.len());
-    if is_below_quorum && stored_on.len() > report.needed {
-        line += &format!(" The client waited for only {}.", report.needed);
     }
     out.dim(&line);
 
@@ -335,6 +338,12 @@ fn put_or_delete_details(out: &mut TextWriter, verb: &str, report: &WriteReport)
         out.line("A newer version hides this write.");
     }
     faults::skew_retry(out, report);
+}
+
+/// Returns the sentence with the latency of a write. The command itself may take longer, because
+/// it also waits for the other replicas.
+fn acknowledged(took: Duration) -> String {
+    ["Acknowledged after ", &timespan(took), "."].concat()
 }
 
 /// Says why some replicas are missing from `stored_on`. A healthy replica is mentioned only if the
@@ -409,14 +418,13 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
     out.dim(&line);
 }
 
-/// Writes each key of `mput` or `mget`, then the totals. `write_key` writes the output for one
-/// successful request, and returns how long that request took.
+/// Writes each key of `mput` or `mget`, and returns the totals: a phrase such as `2 of 3 keys`, and
+/// the time. `write_key` writes the output for one successful request, and returns its time.
 fn key_results<T>(
     out: &mut TextWriter,
     results: &[KeyResult<T>],
-    verb: &str,
     write_key: fn(&mut TextWriter, &T) -> Duration,
-) {
+) -> (String, Duration) {
     let mut succeeded = 0;
     let mut took = Duration::ZERO;
     for KeyResult { key, result } in results {
@@ -433,18 +441,18 @@ fn key_results<T>(
     if succeeded < results.len() {
         keys = format!("{succeeded} of {keys}");
     }
-    out.dim(&format!("{verb} {keys} in {}.", timespan(took)));
+    (keys, took)
 }
 
 fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
     let last = if keys > 1 { format!(" to {prefix}key{keys}") } else { String::new() };
     let keys = counted(keys, "key");
-    out.line(&format!("Wrote {keys} ({prefix}key1{last}) in {}.", timespan(took)));
+    out.line(&format!("Wrote {keys} ({prefix}key1{last}). {}", acknowledged(took)));
 }
 
 fn loaded(out: &mut TextWriter, load: &LoadReport) {
     let keys = counted(load.keys, "key");
-    out.line(&format!("Loaded {keys} ({}) in {}.", bytes(load.bytes), timespan(load.took)));
+    out.line(&format!("Loaded {keys} ({}). {}", bytes(load.bytes), acknowledged(load.took)));
     if load.lines > load.keys {
         let repeats = grouped(load.lines - load.keys);
         let lines = counted(load.lines, "line");

@@ -181,13 +181,7 @@ impl Player {
         let elapsed = self.cluster.now().since(entry.outcome.began);
         let is_stopped_by_goto = entry.stop == Some(Stop::After(elapsed));
 
-        // A write returns at its quorum, but its report also names the replicas that came later.
-        self.cluster.await_effects();
-        if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) =
-            &mut result
-        {
-            self.cluster.inspect().add_late_replicas(report);
-        }
+        self.await_effects(&mut result);
 
         // Spoil the transaction of a failed step, so that the other steps cannot commit without it.
         entry.outcome.spoiled = None;
@@ -206,6 +200,21 @@ impl Player {
         let response = if is_stopped_by_goto { None } else { Some(&result) };
         self.end(entry, response);
         result
+    }
+
+    /// Waits for the direct effects of the command that has just returned `result`.
+    fn await_effects(&mut self, result: &mut CommandResult) {
+        let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) = result
+        else {
+            return self.cluster.await_effects();
+        };
+        // Below a majority, the next read must race the write to the other replicas, as it does
+        // for a real client. After a wait, no read on a healthy cluster could be stale.
+        if report.is_below_majority() {
+            return;
+        }
+        self.cluster.await_effects();
+        self.cluster.inspect().add_late_replicas(report);
     }
 
     /// Returns the impact of the `command` that has just run.

@@ -39,7 +39,7 @@ use kvsim_core::ring::Zone;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::store::StoreCounters;
 use kvsim_core::types::{
-    Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name,
+    Duration, Epoch, Found, Key, Level, Time, Value, Version, Violation, named_enum, serde_by_name,
 };
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +108,11 @@ impl WriteReport {
             Some(Effect::Unchanged(reason)) => Err(Error::unchanged(key, reason)),
             Some(Effect::Read) | None => Ok(self),
         }
+    }
+
+    /// Returns true if the write needed fewer acknowledgements than a majority of its replicas.
+    pub fn is_below_majority(&self) -> bool {
+        self.needed < Level::Quorum.need(self.replicas.len())
     }
 
     /// Returns the nodes that are known to have stored the write, in preference order.

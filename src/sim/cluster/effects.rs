@@ -8,6 +8,7 @@
 //!
 //! The nodes are unaware of this wait. It excludes slow or unreachable replicas, periodic fsyncs,
 //! hinted handoff and anti-entropy, so stale reads and lost writes remain easy to demonstrate.
+//! For the same reason, a session does not wait after a single put or delete below a majority.
 //! Library calls never wait for effects. The wait itself is `Cluster::await_effects`.
 //!
 //! Tests: `tests/integration/cli/effects.rs`.

@@ -66,7 +66,11 @@ fn wait_for_gossip_is_bounded() {
 
 #[test]
 fn exit_delivers_writes_and_hints() {
-    for commands in ["slow node3 100x; put apple red", "kill node3; put apple red; restart node3"] {
+    for commands in [
+        "slow node3 100x; put apple red",
+        "kill node3; put apple red; restart node3",
+        "latency 80ms; put apple red --consistency one",
+    ] {
         assert_sessions(
             &[],
             [(commands, &["The data is saved in d.\n"]), ("show", &["1 key, stored as 3 copies"])],

@@ -86,9 +86,14 @@ fn live_text_output_matches_simulation() {
         // The opening lines differ, and so do the durations.
         let is_opening =
             |line: &str| line.starts_with("Simulating ") || line.starts_with("Connected to ");
-        let without_duration = |line: &str| match line.rsplit_once(" in ") {
-            Some((start, end)) if end.starts_with(|c: char| c.is_ascii_digit()) => start.to_owned(),
-            _ => line.to_owned(),
+        let without_duration = |line: &str| {
+            let halves = line.rsplit_once(" after ").or_else(|| line.rsplit_once(" in "));
+            match halves {
+                Some((start, end)) if end.starts_with(|c: char| c.is_ascii_digit()) => {
+                    start.to_owned()
+                }
+                _ => line.to_owned(),
+            }
         };
         text.lines().filter(|line| !is_opening(line)).map(without_duration).collect::<Vec<_>>()
     };

@@ -1,6 +1,8 @@
 //! What replicas and consistency levels cost, and what they buy.
 
-use super::{SEEDS, Session, assert_near, number};
+use kvsim_core::types::rng::Rng;
+
+use super::{SEEDS, Session, assert_near, list, number};
 
 #[test]
 fn latency_rises_with_the_consistency_level() {
@@ -34,6 +36,79 @@ fn overlapping_quorums_prevent_stale_reads() {
             assert_eq!(stale == 0.0, read + write > replicas, "{stale} stale reads");
         }
     }
+}
+
+/// Writes at a majority are left out, because their command waits for all replicas.
+#[test]
+fn stale_reads_follow_the_wars_model() {
+    // The numbers in the guide. The paper's reads ask all replicas, and kvsim's only R of them.
+    assert_near(wars_stale_share(3, 1, 1, 3), 0.25, 3.0);
+    assert_near(wars_stale_share(3, 1, 1, 1), 5.0 / 27.0, 3.0);
+
+    for (replicas, read, write) in [(3, 1, 1), (3, 2, 1), (5, 1, 1), (5, 1, 2)] {
+        let shares = SEEDS.map(|seed| stale_share(seed, replicas, read, write));
+        let found = shares.iter().sum::<f64>() / shares.len() as f64;
+        let expected = wars_stale_share(replicas, read, write, read);
+        // This is about three standard deviations.
+        assert!((found - expected).abs() < 0.03, "{found} are stale, not {expected}");
+    }
+}
+
+/// Returns the share of stale reads, if each read begins as soon as a write is acknowledged.
+fn stale_share(seed: u64, replicas: usize, read: usize, write: usize) -> f64 {
+    const READS: usize = 600;
+    let nodes = replicas + 2;
+    let flags = format!(
+        "--nodes {nodes} --replicas {replicas} --read {read} --write {write} --latency exp:0.1 \
+         --hedge off"
+    );
+
+    // In the model every request crosses the network, so no coordinator may be a replica.
+    let placement = Session::run(seed, &flags, "where k");
+    let owners = list(&placement.last("where")["replicas"]);
+    let mut others = (1..=nodes).map(|node| format!("node{node}")).collect::<Vec<_>>();
+    others.retain(|node| !owners.iter().any(|owner| owner == node));
+    let [writer, reader] = &others[..] else { panic!("{others:?}") };
+
+    let commands: String = (0..READS)
+        .map(|value| format!("put k {value} --via {writer};get k --via {reader};"))
+        .collect();
+    let session = Session::run(seed, &flags, &commands);
+    let gets = session.all("get").into_iter().enumerate();
+    let stale =
+        gets.filter(|(value, get)| get["value"].as_str() != Some(&value.to_string())).count();
+    stale as f64 / READS as f64
+}
+
+/// Samples the WARS model of Bailis et al. ("Probabilistically Bounded Staleness for Practical
+/// Partial Quorums", 2012, section 4.1), with exponential delays and a read that goes to `asked`
+/// replicas.
+///
+/// Each replica has four delays: the write (W), its acknowledgement (A), the read (R) and its
+/// response (S). The read begins at the `write`th acknowledgement. It is stale if its first `read`
+/// responses all come from replicas that it reached before the write did.
+fn wars_stale_share(replicas: usize, read: usize, write: usize, asked: usize) -> f64 {
+    const TRIALS: usize = 40_000;
+    let mut rng = Rng::from_seed(1);
+    let mut delay = || -libm::log(1.0 - rng.unit());
+
+    let mut stale = 0;
+    for _ in 0..TRIALS {
+        let written_at: Vec<f64> = (0..replicas).map(|_| delay()).collect();
+        let mut acknowledged_at: Vec<f64> = written_at.iter().map(|at| at + delay()).collect();
+        acknowledged_at.sort_by(f64::total_cmp);
+
+        let mut responses = Vec::new();
+        for written_at in &written_at[..asked] {
+            let read_at = acknowledged_at[write - 1] + delay();
+            responses.push((read_at + delay(), read_at < *written_at));
+        }
+        responses.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+        if responses[..read].iter().all(|(_, is_stale)| *is_stale) {
+            stale += 1;
+        }
+    }
+    f64::from(stale) / TRIALS as f64
 }
 
 /// This holds only for the median, because the slow node also coordinates some of the writes.

@@ -12,11 +12,11 @@ use super::sessions::{MARK, json_session, parts};
 use super::supply::Supply;
 
 /// The bytes choose sessions without faults. After each command and each reopening, every key has
-/// all its copies.
+/// all its copies. A single put below a majority is left out, because it does not wait for them.
 pub fn judge_copies(bytes: &[u8]) {
     #[rustfmt::skip]
     const FORMS: &[&str] = &[
-        "put GOOD_KEY 1", "put GOOD_KEY 2 --consistency one", "put GOOD_KEY 3 --via NODE",
+        "put GOOD_KEY 1", "mput GOOD_KEY 2 --consistency one", "put GOOD_KEY 3 --via NODE",
         "put GOOD_KEY 4 --ttl 5ms", "put GOOD_KEY 5 --if 1", "incr GOOD_KEY", "del GOOD_KEY",
         "get GOOD_KEY", "explain put GOOD_KEY 6", "fill 9", "mput GOOD_KEY 7 GOOD_KEY 8",
         "begin; incr GOOD_KEY; del GOOD_KEY; commit", "addnode NODE", "addnode NEW",

@@ -242,7 +242,6 @@ fn requests_are_routed_to_primary() {
     // A quorum is two nodes, and the third may have responded by then.
     assert!(lines[1].starts_with(&format!("Stored on {node}")), "{said}");
     assert!(lines[1].contains(" and "), "{said}");
-    assert!(!said.contains("waited for only"), "{said}");
     assert!(!said.contains("no confirmation"), "{said}");
     assert_eq!(lines[2], "Alice");
     assert!(lines[3].starts_with(&format!("Read from {node}")), "{said}");
