@@ -8,7 +8,7 @@
 mod kind;
 mod observe;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -24,9 +24,10 @@ use crate::world::observation::FaultUnit;
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     latest: VecDeque<TraceEvent>,
-    /// The latest rare events, such as elections. They are also kept here, because the *routine*
-    /// events that every operation causes would soon push them out of `latest`.
-    landmarks: VecDeque<TraceEvent>,
+    /// The latest events of each other kind than the *routine* ones, which every operation causes
+    /// and which soon push the rest out of `latest`. Each kind has its own queue, because a fault
+    /// can make any of them frequent: a dead replica causes a hint for every write.
+    landmarks: BTreeMap<EventKind, VecDeque<TraceEvent>>,
     /// True if events are hashed but not kept.
     is_hash_only: bool,
     hash: u64,
@@ -122,7 +123,8 @@ impl Trace {
 
         if !self.is_hash_only {
             if !event.kind.is_routine() {
-                push_bounded(&mut self.landmarks, event.clone(), KEPT_LANDMARKS);
+                let of_kind = self.landmarks.entry(event.kind).or_default();
+                push_bounded(of_kind, event.clone(), KEPT_LANDMARKS);
             }
             self.keep(event);
         }
@@ -140,7 +142,7 @@ impl Trace {
     /// Drops the events kept so far, and keeps no more.
     pub(crate) fn keep_only_hash(&mut self) {
         self.latest = VecDeque::new();
-        self.landmarks = VecDeque::new();
+        self.landmarks = BTreeMap::new();
         self.is_hash_only = true;
     }
 
@@ -182,7 +184,7 @@ impl Trace {
     /// Returns the latest `limit` events that match the given filters, oldest first.
     ///
     /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the
-    /// latest [`KEPT_LANDMARKS`].
+    /// latest [`KEPT_LANDMARKS`] of that kind.
     pub(crate) fn latest(
         &self,
         limit: usize,
@@ -192,8 +194,7 @@ impl Trace {
         let matches = |event: &&TraceEvent| {
             (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind == event.kind)
         };
-        let is_landmark = kind.is_some_and(|kind| !kind.is_routine());
-        let kept = if is_landmark { &self.landmarks } else { &self.latest };
+        let kept = kind.and_then(|kind| self.landmarks.get(&kind)).unwrap_or(&self.latest);
 
         // The search runs backwards, so that the limit keeps the newest events.
         let mut events: Vec<_> = kept.iter().rev().filter(matches).take(limit).collect();
@@ -202,8 +203,7 @@ impl Trace {
     }
 }
 
-/// The number of landmarks kept: enough for a hundred nodes that see ten nodes die, return and
-/// die again.
+/// The number of landmarks kept of each kind: enough for a hundred nodes that see eighty deaths.
 pub(crate) const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.
 pub(crate) const KEPT_EVENTS: usize = 8_192;

@@ -5,7 +5,7 @@ use kvsim_core::types::named_enum;
 
 named_enum! {
     /// The kind of an event, control plane first. Its position in this list feeds the event hash.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum EventKind {
         Meet = "meet",
         Suspect = "suspect",
@@ -89,22 +89,11 @@ impl EventKind {
         }
     }
 
-    /// Returns true for the kinds that occur in large numbers.
+    /// Returns true for the kinds that every operation causes.
     pub(super) fn is_routine(self) -> bool {
         matches!(
             self,
-            Self::Start
-                | Self::Phase
-                | Self::Answer
-                | Self::Replan
-                | Self::Commit
-                | Self::Upkeep
-                | Self::Send
-                | Self::Deliver
-                | Self::Local
-                | Self::Drop
-                | Self::Cut
-                | Self::Duplicate
+            Self::Start | Self::Answer | Self::Commit | Self::Send | Self::Deliver | Self::Local
         )
     }
 }

@@ -62,22 +62,20 @@ fn latest_filters_by_node_and_kind() {
 }
 
 #[test]
-fn landmarks_survive_frequent_events() {
-    let mut trace = Trace::default();
-    trace.record(at(0, 1, EventKind::Elect));
-    (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, EventKind::Deliver)));
+fn landmarks_survive_every_other_kind() {
+    for frequent in EventKind::ALL {
+        let mut rare_kinds = EventKind::ALL.to_vec();
+        rare_kinds.retain(|kind| *kind != frequent && !kind.is_routine());
+        let mut trace = Trace::default();
+        rare_kinds.iter().for_each(|&kind| trace.record(at(0, 1, kind)));
+        (1..=2 * KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 1, frequent)));
 
-    assert_eq!(
-        trace.latest(1, None, Some(EventKind::Elect)).first().map(|event| event.at),
-        Some(Time(0))
-    );
-
-    (0..=KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 2, EventKind::Dead)));
-    assert_eq!(
-        trace.latest(usize::MAX, None, Some(EventKind::Dead)).len(),
-        KEPT_LANDMARKS,
-        "they are bounded too"
-    );
+        for rare in rare_kinds {
+            assert_eq!(trace.latest(9, None, Some(rare)), [&at(0, 1, rare)], "{frequent:?}");
+        }
+        let limit = if frequent.is_routine() { KEPT_EVENTS } else { KEPT_LANDMARKS };
+        assert_eq!(trace.latest(usize::MAX, None, Some(frequent)).len(), limit);
+    }
 }
 
 #[test]
