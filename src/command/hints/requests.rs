@@ -190,7 +190,7 @@ impl Hints<'_> {
         }
 
         // A replica may have timed out because the coordinator is slow, so include all slow nodes.
-        if has_cause(Absence::NoAnswer) {
+        if has_cause(Absence::NoAnswer) || has_cause(Absence::Shedding) {
             names.extend(simulated::slow_nodes(obstacles));
         }
 
@@ -200,6 +200,8 @@ impl Hints<'_> {
             self.restart(&names)
         } else if has_cause(Absence::Overloaded) {
             "lower the load, or run `config capacity off`".to_owned()
+        } else if has_cause(Absence::Shedding) {
+            "raise the age limit with `config shed`, or run `config shed off`".to_owned()
         } else if obstacles.has_network_fault {
             format!("run `heal network`, or {}", self.raise_timeout())
         } else if has_cause(Absence::NoAnswer) {

@@ -23,8 +23,12 @@ pub enum Absence {
     NoAnswer,
     /// The request failed before this node's reply was due.
     NotWaitedFor,
+    /// The request ended before the coordinator had sent it to this node.
+    NotAsked,
     /// The node's queue is long or full.
     Overloaded,
+    /// The node sheds requests that are already too old when they reach it.
+    Shedding,
     /// The node refused the request because its disk is full.
     DiskFull,
     /// The node has not replied, but its disk is known to be full.
@@ -57,7 +61,10 @@ impl Absence {
             Self::PartitionedFrom(name) => format!("{is} unreachable from {name}"),
             Self::NoAnswer => "did not respond in time".to_owned(),
             Self::NotWaitedFor => "had not responded yet".to_owned(),
+            Self::NotAsked if count == 1 => "was not asked".to_owned(),
+            Self::NotAsked => "were not asked".to_owned(),
             Self::Overloaded => format!("{is} overloaded"),
+            Self::Shedding => format!("{is} shedding requests that arrive too late"),
             Self::DiskFull | Self::ReadOnly => format!("{is} out of disk space"),
             Self::Stopped | Self::DiskFailed => "had a disk failure".to_owned(),
             Self::Recovering(_) => format!("{is} recovering"),

@@ -361,6 +361,7 @@ fn missing_replicas(
     for &(node, reason) in &quorum.missing {
         let absence = match reason {
             FailureReason::NoAnswer => default_reason.clone(),
+            FailureReason::NotAsked => Absence::NotAsked,
             FailureReason::TimedOut => Absence::NoAnswer,
             FailureReason::ReadOnly => Absence::DiskFull,
             FailureReason::Stopped if kind == ReadOrWrite::Read => Absence::DiskFailed,

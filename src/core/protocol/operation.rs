@@ -250,6 +250,9 @@ pub struct MissingReplicas {
 pub enum FailureReason {
     /// It did not reply before the deadline, or the operation failed without waiting for it.
     NoAnswer,
+    /// It was not sent the request: the operation ended before it turned to this replica, or the
+    /// retry budget withheld the request.
+    NotAsked,
     /// An update timed out waiting for it.
     TimedOut,
     /// Its disk is full.

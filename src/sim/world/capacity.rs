@@ -55,9 +55,11 @@ pub(crate) struct RequestQueue {
     /// The fraction of a microsecond that is carried over to the next charge. At a high rate,
     /// rounding each charge down would be off by several percent.
     fraction_us: f64,
-    /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`]
-    /// after its arrival.
+    /// The last time at which a request overflowed, was shed because of its wait in the queue, or
+    /// ended later than [`MAX_DELAY`] after its arrival.
     overloaded_at: Option<Time>,
+    /// The last time at which a request was shed that had already been too old when it arrived.
+    shed_late_arrival_at: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -198,7 +200,12 @@ impl World {
                 && now.since(start) > max_age
             {
                 queue.identities.remove(&identity);
-                queue.overloaded_at = Some(now);
+                // A slow network makes even an idle node shed, which is no overload.
+                if arrived.since(start) > max_age {
+                    queue.shed_late_arrival_at = Some(now);
+                } else {
+                    queue.overloaded_at = Some(now);
+                }
                 self.queue_counts.shed += 1;
                 self.report_loss(&request.envelope, number, LossCause::Queue, sink);
                 continue;
@@ -283,8 +290,8 @@ impl World {
         }
     }
 
-    /// Returns true if, at the time `since` or later, a node's queue has dropped a request other
-    /// than a copy, or has held one for longer than [`MAX_DELAY`].
+    /// Returns true if, at the time `since` or later, a node's queue has overflowed, or has held a
+    /// request until it was shed or for longer than [`MAX_DELAY`].
     pub fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
         let Some(host) = self.hosts.get(node) else { return false };
         let queue = &host.queue;
@@ -294,6 +301,13 @@ impl World {
             .as_ref()
             .is_some_and(|service| self.now.since(service.arrived) > MAX_DELAY);
         is_late || queue.overloaded_at.is_some_and(|at| at >= since)
+    }
+
+    /// Returns true if, at the time `since` or later, a node has shed a request that was already
+    /// too old when it arrived.
+    pub fn has_shed_late_arrival(&self, node: NodeId, since: Time) -> bool {
+        let Some(host) = self.hosts.get(node) else { return false };
+        host.queue.shed_late_arrival_at.is_some_and(|at| at >= since)
     }
 
     /// Returns the fates of all requests that have reached a queue.

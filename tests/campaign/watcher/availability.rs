@@ -13,11 +13,11 @@
 //! no replica has applied does take a new one, and may fail only if each of its versions is
 //! overtaken. An update is not judged once it has waited for another, or needed a second ballot:
 //! that uses up its time. Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`].
-//! A replica that was overloaded during the operation does not count. A slow link still delivers
-//! old answers after it has healed. They look like a long queue, to which no coordinator sends a
-//! request again, so an operation that gets such an answer must succeed only with its first ones. A
-//! node whose join was aborted is not part of the cluster, and members may ignore it. It owes
-//! nothing to later clients.
+//! A replica that was overloaded or shed a request during the operation does not count. A slow link
+//! still delivers old answers after it has healed. They look like a long queue, to which no
+//! coordinator sends a request again, so an operation that gets such an answer must succeed only
+//! with its first ones. A node whose join was aborted is not part of the cluster, and members may
+//! ignore it. It owes nothing to later clients.
 
 use std::collections::BTreeMap;
 
@@ -99,6 +99,7 @@ impl Watcher {
             impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
                 && impairments.willing_since(**node, answer) < started
                 && !world.was_overloaded(**node, started)
+                && !world.has_shed_late_arrival(**node, started)
         };
         let is_enough = |set: Replicas| {
             set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set)

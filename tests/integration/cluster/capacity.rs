@@ -413,8 +413,9 @@ fn read_asks_further_replicas_at_its_hedge() {
             .map_err(|error| error.to_string().replace(&second, "second"))
     };
     assert_eq!([Some(5), Some(120)].map(took), [Ok(5), Ok(120)]);
-    // The third replica was not asked, so it is not to blame.
-    assert!(took(None).unwrap_err().contains("(second is paused)"));
+    let error = took(None).unwrap_err();
+    assert!(error.contains("(second is paused, and node"), "{error}");
+    assert!(error.contains(" was not asked)"), "{error}");
 }
 
 fn puts(rate: usize, duration: Duration) -> ClientsOptions {

@@ -103,6 +103,7 @@ impl<T> ReplicaProgress<T> {
         match self.state {
             Failed(reason) => reason,
             Outdated | Floored | Outvoted => FailureReason::Refused,
+            Idle | Due | Withheld if self.open_sends == 0 => FailureReason::NotAsked,
             _ => FailureReason::NoAnswer,
         }
     }

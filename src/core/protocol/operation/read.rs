@@ -488,12 +488,10 @@ impl QuorumRead {
         keeps_answers
     }
 
-    /// Describes the missing quorum: the replicas that were asked and still owe a version or a
-    /// value.
+    /// Describes the missing quorum: the replicas that have reported no version, whether or not
+    /// they were asked, and those that still owe a value.
     pub fn missing(&self) -> MissingReplicas {
-        self.progress.missing(|replica| {
-            replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied)
-        })
+        self.progress.missing(|replica| replica.is_pending() || !replica.vote.has_replied)
     }
 }
 

@@ -158,13 +158,21 @@ impl NodeFacts for CoordinatorFacts<'_> {
             return fault;
         }
 
-        // Blame the node's queue if it was overloaded within the last timeout. If the nodes have no
-        // capacity limit now, the queue is not to blame: new requests bypass what is left in it.
+        // If the nodes have no capacity limit now, the queue is not to blame: new requests bypass
+        // what is left in it.
+        if known != Absence::NoAnswer || self.world.config.capacity.is_none() {
+            return known;
+        }
+
+        // Blame the node's queue for what it has done within the last timeout.
         let since = self.world.now - self.world.config.timeout;
-        let is_overloaded = known == Absence::NoAnswer
-            && self.world.config.capacity.is_some()
-            && self.world.was_overloaded(node, since);
-        if is_overloaded { Absence::Overloaded } else { known }
+        if self.world.was_overloaded(node, since) {
+            Absence::Overloaded
+        } else if self.world.has_shed_late_arrival(node, since) {
+            Absence::Shedding
+        } else {
+            known
+        }
     }
 
     fn is_recovering(&self, node: NodeId) -> bool {
