@@ -21,7 +21,7 @@ mod spool;
 mod tracked_disk;
 mod verdict;
 
-use kvsim_sim::api::{Error, OpenTransactions};
+use kvsim_sim::api::{Error, KeyCount, OpenTransactions};
 
 use self::input::{Input, LostStep, Refusal, Typed};
 pub use self::interrupt::CtrlC;
@@ -31,7 +31,7 @@ use self::simulation::Simulation;
 use crate::command::grammar::{
     DataCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
 };
-use crate::command::numbers::counted;
+use crate::command::numbers::counted_keys;
 use crate::command::{
     Command, CommandBackend, CommandError, CommandResult, ParsedCommand, RealCluster, Response,
     UsageError, escape,
@@ -68,7 +68,7 @@ pub trait Session {
     fn take_reports(&mut self) -> Vec<Report>;
 
     /// Returns the number of keys that `clear --data` would delete, or the reason why it may not.
-    fn keys_to_clear(&mut self) -> Result<u64, Error>;
+    fn keys_to_clear(&mut self) -> Result<KeyCount, Error>;
 
     /// Writes the session in the format of `target`. The caller has checked `can_save`.
     fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult;
@@ -131,7 +131,7 @@ impl dyn Session + '_ {
                 if !is_in_transaction =>
             {
                 let keys = self.keys_to_clear()?;
-                Some(format!("Delete all data ({}) from every node?", counted(keys, "key")))
+                Some(format!("Delete all data ({}) from every node?", counted_keys(keys)))
             }
             Command::Session(SessionCommand::Reset { confirmed: false })
                 if let Some(simulation) = self.simulation() =>

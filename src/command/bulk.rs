@@ -19,7 +19,7 @@ use kvsim_core::types::{CacheMode, Duration, Level, Value};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, down_note};
 use kvsim_sim::api::{
     Backend, Error, KeyAction, KeyRequest, NodeState, ReadReport, RequestOptions, Scanned,
-    WriteReport,
+    WriteReport, is_client_key,
 };
 
 use self::input::{FileProblem, Input, Pair, Records};
@@ -220,7 +220,7 @@ fn format_record(
     })
 }
 
-/// Writes every key to a new file, or for `-` into the response.
+/// Writes every key of the user to a new file, or for `-` into the response.
 ///
 /// The file is renamed into place only when complete, so a partial dump is never mistaken for a
 /// full one.
@@ -267,10 +267,11 @@ pub(super) fn dump(
         return Err(file_error(&problem, remedy));
     }
 
+    let (keys, client_keys) = without_client_keys(found);
     if is_stream {
         // Buffer the output, because a pipe reader could not detect a truncated dump.
         let mut lines = Vec::new();
-        let size = write_lines(backend, found, &file_name, format, options, progress, |line| {
+        let size = write_lines(backend, keys, &file_name, format, options, progress, |line| {
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
                 return Err(file_error(
                     "a dump to standard output is limited to 1 GiB",
@@ -280,11 +281,11 @@ pub(super) fn dump(
             lines.extend_from_slice(line);
             Ok(())
         })?;
-        return Ok(Response::Dumped { size, lines: Some(lines), notes });
+        return Ok(Response::Dumped { size, client_keys, lines: Some(lines), notes });
     }
 
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(write_error)?);
-    let size = write_lines(backend, found, &file_name, format, options, progress, |line| {
+    let size = write_lines(backend, keys, &file_name, format, options, progress, |line| {
         file.write_all(line).map_err(write_error)
     })?;
 
@@ -293,7 +294,7 @@ pub(super) fn dump(
     file.as_file().sync_all().map_err(write_error)?;
     file.persist_noclobber(path).map_err(|error| write_error(error.error))?;
     files::sync_name(path)?;
-    Ok(Response::Dumped { size, lines: None, notes })
+    Ok(Response::Dumped { size, client_keys, lines: None, notes })
 }
 
 /// Returns a hint if the extension promises a well-known format that `dump` does not write.
@@ -360,8 +361,9 @@ pub(super) fn read_all(backend: &mut dyn Backend, options: &RequestOptions) {
     if is_rebalancing || has_unreadable_range(backend, &skipped, options) {
         return;
     }
+    let (keys, _) = without_client_keys(found);
     // Ignore errors, because the user has already seen the result of the `dump`.
-    let _ = read_keys(backend, &found, options, &mut |_| {}, |_| Ok(()));
+    let _ = read_keys(backend, &keys, options, &mut |_| {}, |_| Ok(()));
 }
 
 /// Reads `keys` in batches, and passes the replies to `on_read` in order.
@@ -450,6 +452,14 @@ fn unreadable_range_hint(
     } else {
         "restart the nodes that are down, or add `--consistency one` and risk missing keys"
     }
+}
+
+/// Returns the user's keys, and the number of [client keys](is_client_key) that were removed.
+pub(super) fn without_client_keys(mut keys: Vec<Vec<u8>>) -> (Vec<Vec<u8>>, u64) {
+    let total = keys.len();
+    keys.retain(|key| !is_client_key(key));
+    let client_keys = (total - keys.len()) as u64;
+    (keys, client_keys)
 }
 
 /// Returns a note for each reason why a scan may have missed keys.

@@ -15,8 +15,8 @@ use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
-    KeyAction, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions, RequestSender,
-    RingReport, Servers, StoppedRequest, WriteReport,
+    KeyAction, KeyCount, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions,
+    RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
 };
 
 use super::bulk::{get, put};
@@ -234,11 +234,18 @@ fn access_in_bulk(
         }
         BulkCommand::Keys => {
             let scanned = backend.scan()?;
-            Ok(Response::Keys { notes: bulk::scan_notes(&scanned), keys: scanned.found })
+            let notes = bulk::scan_notes(&scanned);
+            let (keys, client_keys) = bulk::without_client_keys(scanned.found);
+            Ok(Response::Keys { keys, client_keys, notes })
         }
         BulkCommand::Count => {
             let scanned = backend.key_count()?;
-            Ok(Response::Count { notes: bulk::scan_notes(&scanned), keys: scanned.found })
+            let KeyCount { user, clients } = scanned.found;
+            Ok(Response::Count {
+                keys: user,
+                client_keys: clients,
+                notes: bulk::scan_notes(&scanned),
+            })
         }
     }
 }
@@ -329,7 +336,9 @@ fn inspect(backend: &mut dyn CommandBackend, command: InspectCommand) -> Result<
             Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
         }
         InspectCommand::KeysOn { name } => {
-            Response::Keys { keys: backend.inspection()?.keys_on(&name)?, notes: Vec::new() }
+            let all_keys = backend.inspection()?.keys_on(&name)?;
+            let (keys, client_keys) = bulk::without_client_keys(all_keys);
+            Response::Keys { keys, client_keys, notes: Vec::new() }
         }
         InspectCommand::Nodes => {
             let nodes = backend.inspection()?.status_reports()?;

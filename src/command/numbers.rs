@@ -1,6 +1,7 @@
 //! Human-readable number formatting. The output is the same on every machine.
 
 use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::KeyCount;
 
 /// Formats a number with commas: `2,154`.
 pub fn grouped(number: u64) -> String {
@@ -21,6 +22,12 @@ pub fn counted(number: u64, noun: &str) -> String {
         "primary" => grouped(number) + " primaries",
         _ => [&grouped(number), " ", noun, "s"].concat(),
     }
+}
+
+/// Returns `3 keys`, or `3 keys plus 500 client keys`.
+pub(crate) fn counted_keys(KeyCount { user, clients }: KeyCount) -> String {
+    let keys = counted(user, "key");
+    if clients == 0 { keys } else { format!("{keys} plus {}", counted(clients, "client key")) }
 }
 
 /// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.

@@ -92,13 +92,15 @@ pub enum Response {
         #[serde(skip)]
         verbose: bool,
     },
-    /// `keys`, in byte order. The notes name the nodes that were not asked.
+    /// `keys`: the user's keys in byte order, and the number of the others. The notes name the
+    /// nodes that were not asked.
     #[serde(skip)]
-    Keys { keys: Vec<Vec<u8>>, notes: Vec<String> },
+    Keys { keys: Vec<Vec<u8>>, client_keys: u64, notes: Vec<String> },
     /// `count`. The notes name the nodes that were not asked.
     Count {
         #[serde(rename = "count")]
         keys: u64,
+        client_keys: u64,
         #[serde(skip)]
         notes: Vec<String>,
     },
@@ -253,6 +255,8 @@ pub enum Response {
     Dumped {
         #[serde(flatten)]
         size: DumpSize,
+        /// The number of keys that were skipped, because they belong to the background clients.
+        client_keys: u64,
         #[serde(skip)]
         lines: Option<Vec<u8>>,
         #[serde(skip)]

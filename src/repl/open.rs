@@ -12,7 +12,7 @@ use kvsim_sim::cluster::{Cluster, ClusterConfig};
 use super::spinner::Spinner;
 use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
-use crate::command::numbers::{counted, plural};
+use crate::command::numbers::{counted_keys, plural};
 use crate::session::Session;
 use crate::session::simulation::{
     DataDir, START_FRESH, Simulation, SimulationOptions, stored_settings,
@@ -181,7 +181,7 @@ fn replicas(cluster: &Cluster) -> usize {
 }
 
 fn keys(cluster: &Cluster) -> String {
-    counted(cluster.inspect().count(), "key")
+    counted_keys(cluster.inspect().key_count())
 }
 
 /// Returns the first steps for a new user, on a cluster with these nodes.

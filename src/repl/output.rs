@@ -395,7 +395,11 @@ mod tests {
 
     #[test]
     fn interrupt_cuts_long_answer_on_terminal_only() {
-        let keys = Response::Keys { keys: vec![b"apple".to_vec(); 50_000], notes: Vec::new() };
+        let keys = Response::Keys {
+            keys: vec![b"apple".to_vec(); 50_000],
+            client_keys: 0,
+            notes: Vec::new(),
+        };
         let print = |terminal, is_interrupted| {
             let file = tempfile::NamedTempFile::new().unwrap();
             let mut printer = Printer::to(

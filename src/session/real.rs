@@ -13,7 +13,9 @@ use std::collections::BTreeSet;
 
 pub use self::reports::{EngineRun, comparison, opening, removed_keys};
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
+use kvsim_sim::api::{
+    Backend, ClientsOptions, ClientsReport, Error, ErrorCode, KeyCount, Load, Servers,
+};
 
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
@@ -85,7 +87,7 @@ impl Session for RealSession {
         reports
     }
 
-    fn keys_to_clear(&mut self) -> Result<u64, Error> {
+    fn keys_to_clear(&mut self) -> Result<KeyCount, Error> {
         self.cluster.check_not_guest()?;
         Ok(self.cluster.key_count()?.found)
     }

@@ -33,7 +33,7 @@ use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
-use kvsim_sim::api::{Error, OpenReport};
+use kvsim_sim::api::{Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
@@ -234,8 +234,8 @@ impl Session for Simulation {
         mem::take(&mut self.player.reports)
     }
 
-    fn keys_to_clear(&mut self) -> Result<u64, Error> {
-        Ok(self.cluster().inspect().count())
+    fn keys_to_clear(&mut self) -> Result<KeyCount, Error> {
+        Ok(self.cluster().inspect().key_count())
     }
 
     fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {

@@ -197,19 +197,23 @@ pub static SPECS: &[Spec] = &[
         .flags(&[FILE_FORMAT, CONSISTENCY, VIA])
         .summary(
             "Writes every key and its value to a new file that `load` can read. Only kvsim's \
-             native format holds TTLs and binary data.",
+             native format holds TTLs and binary data. Skips the keys of `clients`, which begin \
+             with 'kvsim:client:'.",
         )
         .example("dump fruits.tsv")
         .build(dump),
     command(Data, "keys", Need::Data, Looks, &[optional("NODE", ArgKind::Node)])
         .brief("list all keys, or those of one node")
         .on_engines(OMIT_ARGUMENT)
-        .summary("Lists all keys, or those that one node holds.")
+        .summary(
+            "Lists all keys, or those that one node holds. The keys of `clients`, which begin with \
+             'kvsim:client:', are only counted.",
+        )
         .example("keys node1")
         .build(listings::keys),
     command(Data, "count", Need::Data, Looks, &[])
         .brief("count the keys")
-        .summary("Counts the keys.")
+        .summary("Counts the keys, and those of `clients` separately.")
         .build(|_| Ok(Command::Bulk(BulkCommand::Count))),
     command(Data, "clear", Need::Administration, Writes, &[])
         .brief("clear the screen, or delete all keys with `--data`")

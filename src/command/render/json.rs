@@ -156,7 +156,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             key_lists("others", others),
         ]),
         Response::Store(response) => store(response),
-        Response::Keys { keys, .. } => key_lists("keys", keys),
+        Response::Keys { keys, client_keys, .. } => {
+            merge([key_lists("keys", keys), json!({ "client_keys": client_keys })])
+        }
         Response::Nodes { nodes, change } => {
             merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }

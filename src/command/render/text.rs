@@ -10,9 +10,10 @@
 
 use kvsim_core::error::describe_absences;
 use kvsim_core::types::prose::{is_or_are, list};
-use kvsim_core::types::{Duration, Level, Time};
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
-    AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport,
+    AdminResult, CheckReport, EventReport, InFlightReport, KeyCount, PowerLossReport, ReadReport,
     ValueSource, WriteReport,
 };
 
@@ -23,7 +24,9 @@ use super::{
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
-use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, timespan};
+use crate::command::numbers::{
+    bytes, clock, counted, counted_keys, grouped, precise_clock, timespan,
+};
 use crate::command::response::{
     DumpSize, KeyResult, LoadReport, NodeResult, PutResponse, Response,
 };
@@ -101,8 +104,10 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Where { key, placement, verbose } => {
             ring::placement(out, key, placement, *verbose)
         }
-        Response::Keys { keys, .. } => rows_and_count(out, keys, "key", |key| escape::word(key)),
-        Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
+        Response::Keys { keys, client_keys, .. } => listed_keys(out, keys, *client_keys),
+        Response::Count { keys, client_keys, .. } => {
+            out.line(&counted_keys(KeyCount { user: *keys, clients: *client_keys }))
+        }
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
         Response::Leader { report, hint } => membership::leader(out, report, hint.as_deref()),
@@ -164,7 +169,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::History(lines) => {
             rows_and_count(out, lines, "line", |(number, line)| format!("{number:>5}  {line}"))
         }
-        Response::Dumped { size, .. } => dumped(out, *size),
+        Response::Dumped { size, client_keys, .. } => dumped(out, *size, *client_keys),
         Response::Help(subject) => help_text(out, *subject),
         Response::HelpOnNodes(subject) => help_on_nodes(out, *subject),
         Response::Balance(report) => balance::text(out, report),
@@ -206,8 +211,22 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
     }
 }
 
-fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, missing, bytes: size }: DumpSize) {
+fn listed_keys(out: &mut TextWriter, keys: &[Vec<u8>], client_keys: u64) {
+    for key in keys {
+        out.row(&escape::word(key));
+    }
+    out.dim(&counted_keys(KeyCount { user: keys.len() as u64, clients: client_keys }));
+}
+
+fn dumped(out: &mut TextWriter, size: DumpSize, client_keys: u64) {
+    let DumpSize { keys, ttls, missing, bytes: size } = size;
     out.line(&format!("Dumped {} ({}).", counted(keys, "key"), bytes(size)));
+    if client_keys > 0 {
+        out.line(&format!(
+            "Skipped {} under '{KEY_PREFIX}', which is reserved for `clients`.",
+            counted(client_keys, "key")
+        ));
+    }
     if missing > 0 {
         out.line(&format!(
             "Left out {} that expired, were deleted, or were not replicated yet.",

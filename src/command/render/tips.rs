@@ -2,7 +2,8 @@
 
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport};
+use kvsim_sim::api::workload::KEY_PREFIX;
+use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport, is_client_key};
 
 use super::ring::MAX_TOKENS;
 use crate::command::numbers::duration_literal;
@@ -25,6 +26,12 @@ impl Tip {
 /// Returns the tip that goes with the response of a simulated cluster, if there is one.
 pub(crate) fn tip(response: &Response) -> Option<Tip> {
     match response {
+        Response::Put(PutResponse { report, .. }) if is_client_key(&report.key) => {
+            let text = format!(
+                "'{KEY_PREFIX}' is reserved for `clients`, so `keys` and `dump` skip this key"
+            );
+            Some(Tip::new("client key", text))
+        }
         Response::Put(PutResponse { ttl: Some(ttl), .. }) => {
             let ttl = duration_literal(*ttl);
             let text = format!(

@@ -390,6 +390,16 @@ fn interrupted_command_replays_identically() {
 }
 
 #[test]
+fn replayed_dump_skips_client_keys() {
+    let mut world = World::new();
+    world.run_all(&["mput kvsim:client:0 1 mine 2", "dump -", "put c 3"]);
+    let dumped = world.outcome(1).fingerprint.unwrap().event_hash;
+
+    assert_eq!(world.back(1), ["put c 3"]);
+    assert_eq!(world.cluster().inspect().event_hash(), dumped);
+}
+
+#[test]
 fn replay_touches_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let (loaded, dumped) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));

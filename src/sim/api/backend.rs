@@ -14,6 +14,7 @@ use super::report::{
     ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
+use super::workload::KEY_PREFIX;
 
 /// A key-value store. Only [`call`](Backend::call) and [`scan`](Backend::scan) are required.
 pub trait Backend {
@@ -28,9 +29,13 @@ pub trait Backend {
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
     /// Returns the number of keys that have a value.
-    fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
+    fn key_count(&mut self) -> Result<Scanned<KeyCount>, Error> {
         let Scanned { found, skipped, is_rebalancing } = self.scan()?;
-        Ok(Scanned { found: found.len() as u64, skipped, is_rebalancing })
+        Ok(Scanned {
+            found: KeyCount::new(found.iter().map(Vec::as_slice)),
+            skipped,
+            is_rebalancing,
+        })
     }
 
     /// Returns the number of requests that a bulk command may have in flight.
@@ -99,6 +104,36 @@ pub struct Scanned<T> {
     pub skipped: Vec<String>,
     /// True if keys were moving between nodes during the scan, so that any key may be missing.
     pub is_rebalancing: bool,
+}
+
+/// A number of keys, with those of the background clients apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct KeyCount {
+    /// The number of the user's keys.
+    pub user: u64,
+    /// The number of [client keys](is_client_key).
+    pub clients: u64,
+}
+
+impl KeyCount {
+    /// Counts `keys`.
+    pub fn new<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> KeyCount {
+        let mut count = KeyCount::default();
+        for key in keys {
+            if is_client_key(key) {
+                count.clients += 1;
+            } else {
+                count.user += 1;
+            }
+        }
+        count
+    }
+}
+
+/// Returns true if `key` has the prefix that is reserved for the background clients, whoever has
+/// written it.
+pub fn is_client_key(key: &[u8]) -> bool {
+    key.starts_with(KEY_PREFIX.as_bytes())
 }
 
 /// Admin commands and settings.

@@ -3,15 +3,15 @@
 use std::task::Poll;
 
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::Levels;
+use kvsim_core::types::{Key, Levels};
 
 use super::inspect::{notes_on_copies, stats_of};
 use super::replies::STOPPED;
 use super::{AdminJob, Cluster, ReplayPoint, availability};
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, FaultInjection, Inspection,
-    KeyRequest, LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement,
-    ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
+    KeyCount, KeyRequest, LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions,
+    Placement, ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
 };
 
 /// The number of events between two progress reports of a ring change. It is low because these
@@ -74,9 +74,9 @@ impl Backend for Cluster {
         })
     }
 
-    fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
+    fn key_count(&mut self) -> Result<Scanned<KeyCount>, Error> {
         Ok(Scanned {
-            found: self.world.scan_keys()?.keys.len() as u64,
+            found: KeyCount::new(self.world.scan_keys()?.keys.iter().map(Key::bytes)),
             skipped: self.world.hosts.down_nodes(),
             is_rebalancing: false,
         })

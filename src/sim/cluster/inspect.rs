@@ -29,7 +29,7 @@ use crate::api::recording::Recording;
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::zone_layout::zone_sizes;
 use crate::api::{
-    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport,
+    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport, KeyCount,
     LeaderReport, LeaderView, LogReport, MemberViewReport, MembersReport, MetricsReport,
     NodeReport, NodeState, Obstacles, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage,
     VoterReport, WriteReport,
@@ -86,6 +86,11 @@ impl<'a> Inspector<'a> {
     /// Returns the number of distinct keys with a visible value on the nodes that are up.
     pub fn count(&self) -> u64 {
         self.world.count()
+    }
+
+    /// Like [`Inspector::count`], with the keys of the simulated clients apart.
+    pub fn key_count(&self) -> KeyCount {
+        KeyCount::new(self.world.stored_keys().keys.iter().map(Key::bytes))
     }
 
     /// Returns the nodes with their states, sorted by name.

@@ -96,6 +96,13 @@ fn exit_finishes_a_join() {
 }
 
 #[test]
+fn reopening_names_client_keys_separately() {
+    let commands = "put apple red; clients 1 --keys 20 --for 10ms; advance 1s";
+    let said = ["restored with 1 key plus 20 client keys from d"];
+    assert_sessions(&[], [(commands, &[]), ("clock", &said)]);
+}
+
+#[test]
 fn exit_compacts() {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("docs.tsv"), format!("doc\t{}\n", "x".repeat(500_000)).repeat(8))

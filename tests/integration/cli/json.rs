@@ -83,7 +83,8 @@ fn non_utf8_bytes_are_base64() {
     let object = last(r#"put "\xff" 1; put a 2; keys"#);
     assert_eq!(
         object,
-        value!({"command": "keys", "ok": true, "keys": ["a"], "keys_base64": ["/w=="]})
+        value!({"command": "keys", "ok": true, "keys": ["a"], "keys_base64": ["/w=="],
+                "client_keys": 0})
     );
 }
 
@@ -94,7 +95,10 @@ fn inspection_command_fields() {
     assert_eq!(object["hash"], format!("{:016x}", xxhash_rust::xxh3::xxh3_64(b"a")));
     assert_eq!(last("put b 2; put a 1; keys")["keys"], value!(["a", "b"]));
     assert_eq!(last("put a 1; keys node1")["keys"], value!(["a"]));
-    assert_eq!(last("put a 1; count"), value!({"command": "count", "ok": true, "count": 1}));
+    assert_eq!(
+        last("mput a 1 kvsim:client:0 1 kvsim:client:1 1; count"),
+        value!({"command": "count", "ok": true, "count": 1, "client_keys": 2})
+    );
 
     let object = last("clock");
     assert_fields(&object, "command ok virtual_us event_hash");

@@ -380,10 +380,11 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
             "keys",
             Response::Keys {
                 keys: vec![b"apple".to_vec(), b"two words".to_vec(), hostile.to_vec()],
+                client_keys: 500,
                 notes: Vec::new(),
             },
         ),
-        ("count", Response::Count { keys: 1, notes: Vec::new() }),
+        ("count", Response::Count { keys: 1, client_keys: 0, notes: Vec::new() }),
         ("clear", Response::ClearScreen),
         ("clear", Response::Admin(AdminResult::Cleared(3_000))),
         ("nodes", Response::Nodes { nodes: status(), change: Some(joining()) }),
