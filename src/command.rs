@@ -50,7 +50,9 @@ pub(crate) use availability::RealCluster;
 pub use backend::CommandBackend;
 pub use error::{CommandError, UsageError};
 pub use execute::execute;
-pub(crate) use execute::{admin_name, clients_ended, execute_with, repeat_dump, take_ended};
+pub(crate) use execute::{
+    admin_name, clients_ended, execute_with, repeat_dump, take_ended, time_progress,
+};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::Effect;

@@ -66,7 +66,7 @@ use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, ParsedCommand, Response};
 use crate::session::Session;
 use crate::session::input::{Input, LostStep, parse_line};
-use crate::session::progress::{NoProgress, Report};
+use crate::session::progress::NoProgress;
 use crate::session::save::SaveTarget;
 use crate::session::simulation::Simulation;
 pub use crate::session::simulation::SimulationOptions;
@@ -310,16 +310,13 @@ impl Repl {
             return Ok(flow);
         }
         batch.bail = false;
+        self.console.finish_clients(&mut *self.session, batch);
         Ok(self.run_line(b"check --history", batch)?)
     }
 
     /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
-        if let Ok(servers) = self.session.backend().servers() {
-            let report = servers.stop_clients().map(Report::clients_ended);
-            // Ignore an error, because standard output may be a closed pipe.
-            let _ = self.console.report(report, &mut Batch::default());
-        }
+        self.console.stop_clients(&mut *self.session, &mut Batch::default());
 
         // Defer errors, so that an early return cannot skip closing the cluster.
         let saved = match status {

@@ -67,6 +67,12 @@ pub trait Session {
     /// Takes the notes, and the results of background work, that have not been shown yet.
     fn take_reports(&mut self) -> Vec<Report>;
 
+    /// Lets clients that have an end run to it. Ctrl-C cuts that short.
+    fn finish_clients(&mut self, progress: &mut dyn Progress);
+
+    /// Stops the clients, if there are any. [`Session::take_reports`] then has their report.
+    fn stop_clients(&mut self);
+
     /// Returns the number of keys that `clear --data` would delete, or the reason why it may not.
     fn keys_to_clear(&mut self) -> Result<KeyCount, Error>;
 

@@ -180,7 +180,7 @@ impl UsageError {
                     .hint("try `latency uniform:1,3`, or see `help latency`")
             }
             Self::NoClients => {
-                error("no clients are running".to_owned()).hint("start some with `clients 10`")
+                error("no clients are running".to_owned()).hint("start some with `clients`")
             }
             Self::BadSetting { problem, hint, .. } => error(problem.clone()).hint(hint),
             Self::UnknownFlag { command, usage, typed, nearest } => {

@@ -26,7 +26,7 @@ use super::grammar::{
 };
 use super::numbers::{clock, counted};
 use super::response::{
-    KeyResult, Milestone, Preload, ProgressFn, PutResponse, SettingChange, StoreResponse,
+    KeyResult, Milestone, ProgressFn, PutResponse, SettingChange, StoreResponse,
 };
 use super::settings::{Override, SETTINGS};
 use super::{
@@ -386,10 +386,12 @@ fn pass_real_time(
     let mut report_progress = |waited, limit| progress(Milestone::Advanced(waited, limit));
     Ok(match command {
         SimulatorCommand::Advance { duration } => {
+            // Drop what the clients saw before the wait.
+            store.take_sample();
             if !store.wait(duration, &mut |waited| report_progress(waited, duration)) {
                 return Err(CommandError::Stopped { command: "advance", detail: String::new() });
             }
-            Response::Store(StoreResponse::Waited(duration))
+            Response::Store(StoreResponse::Waited { duration, clients: store.take_sample() })
         }
         SimulatorCommand::WaitFailover => {
             Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut report_progress)?))
@@ -476,16 +478,14 @@ fn simulate(
 }
 
 fn start_clients(cluster: &mut Cluster, options: ClientsOptions) -> Result<Response, CommandError> {
-    let before = cluster.now();
     match cluster.start_clients(options) {
-        Ok(keys) => {
-            let took = cluster.now().since(before);
-            let preload = if keys > 0 { Some(Preload { keys, took }) } else { None };
+        Ok(preload) => {
+            let preload = if preload.keys > 0 { Some(preload) } else { None };
             let until = cluster.now() + options.duration;
             Ok(Response::ClientsStarted { options, until, preload })
         }
         Err(error) if error.is_interrupt() => {
-            let detail = " while preloading keys, so no client has started".to_owned();
+            let detail = " before the new clients had started".to_owned();
             Err(CommandError::Stopped { command: "clients", detail })
         }
         Err(error) => Err(error.into()),
@@ -789,15 +789,12 @@ fn advance(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let start = cluster.now();
-    let mut events = 0_u64;
     cluster.session().watch_activity();
-    cluster.advance_with_progress(duration, |now| {
-        events += 1;
-        if events.is_multiple_of(EVENTS_PER_REPORT) {
-            progress(Milestone::Advanced(now.since(start), duration));
-        }
-    });
+    // Drop what the clients saw during earlier commands.
+    cluster.clients().take_sample();
+    cluster.advance_with_progress(duration, time_progress(start, duration, progress));
 
+    let clients = cluster.clients().take_sample();
     let activity = cluster.session().take_activity();
     let now = cluster.now();
     // Time stops short only after an interrupt.
@@ -808,7 +805,23 @@ fn advance(
 
     let in_flight = cluster.inspect().requests_in_flight();
     let change = cluster.inspect().change_under_way();
-    Ok(Response::Advanced { activity, now, in_flight, change })
+    Ok(Response::Advanced { activity, clients, now, in_flight, change })
+}
+
+/// Returns a function to call with the virtual time after each event. Now and then it reports how
+/// much of `duration` has passed since `start`.
+pub(crate) fn time_progress(
+    start: Time,
+    duration: Duration,
+    progress: ProgressFn<'_>,
+) -> impl FnMut(Time) {
+    let mut events = 0_u64;
+    move |now| {
+        events += 1;
+        if events.is_multiple_of(EVENTS_PER_REPORT) {
+            progress(Milestone::Advanced(now.since(start), duration));
+        }
+    }
 }
 
 fn check_invariants(

@@ -128,9 +128,6 @@ impl<'a> Hints<'a> {
             }
             Error::NotServing { .. } => "try again in a moment, or use another node".to_owned(),
             Error::Busy { .. } => format!("{}, then try again", self.wait(&[])),
-            Error::ClientsRunning { .. } => {
-                "`advance` until they have finished, or run `clients stop`".to_owned()
-            }
 
             Error::LeavingNodeDown { label } => self.restart_or_remove(slice::from_ref(label)),
             Error::LeavingNodeUp { .. } => "name it in a command of its own".to_owned(),

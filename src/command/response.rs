@@ -4,10 +4,11 @@ use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
     Activity, AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport,
-    ClusterConfig, ConfigEffects, Diagnostic, EventReport, Explanation, FailoverReport,
-    FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsReport,
-    NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
-    RingReport, ServersReport, StatsReport, StatusReport, WriteReport, fields,
+    ClientsSample, ClusterConfig, ConfigEffects, Diagnostic, EventReport, Explanation,
+    FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport,
+    MembersReport, MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, Preload,
+    ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
+    WriteReport, fields,
 };
 use kvsim_sim::history::Verdict;
 use serde::Serialize;
@@ -174,10 +175,12 @@ pub enum Response {
     Faulted(FaultReport),
     /// `heal`
     Healed(HealReport),
-    /// `advance`, with what the nodes did meanwhile
+    /// `advance`, with what the nodes did and the clients saw meanwhile
     Advanced {
         #[serde(skip)]
         activity: Vec<Activity>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        clients: Option<ClientsSample>,
         #[serde(rename = "virtual_us")]
         now: Time,
         #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -368,7 +371,7 @@ pub enum StoreResponse {
     /// `resume`
     Resumed(String),
     /// `advance`
-    Waited(Duration),
+    Waited { duration: Duration, clients: Option<ClientsSample> },
     /// `wait failover`
     Settled(FailoverReport),
 }
@@ -391,13 +394,6 @@ pub struct PutResponse {
     pub report: WriteReport,
     /// The time to live, if there is one and it runs in virtual time.
     pub ttl: Option<Duration>,
-}
-
-/// The keys that simulated clients wrote before they started, and the virtual time that took.
-#[derive(Clone, Copy, Debug)]
-pub struct Preload {
-    pub keys: u64,
-    pub took: Duration,
 }
 
 /// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.

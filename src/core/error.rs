@@ -159,8 +159,6 @@ pub enum Error {
     Outage(NodeOutage),
     /// E203: too many operations are in flight.
     Busy { in_flight: usize },
-    /// E203: simulated clients are still running.
-    ClientsRunning { clients: usize },
     /// E301: another ring change is in progress. It waits for the `awaited` nodes, which are down.
     ChangeInProgress { percent: u8, awaited: Vec<String> },
     /// E301: the requested ring change has begun, and continues in the background.
@@ -263,9 +261,7 @@ impl Error {
             | Error::ReadTimeout { .. }
             | Error::WriteUnanswered { .. } => ErrorCode::Timeout,
             Error::NoNodeAnswered { .. } => ErrorCode::NoAnswer,
-            Error::Busy { .. } | Error::NotServing { .. } | Error::ClientsRunning { .. } => {
-                ErrorCode::Unavailable
-            }
+            Error::Busy { .. } | Error::NotServing { .. } => ErrorCode::Unavailable,
             Error::NoLeader(_)
             | Error::NoVoterStays { .. }
             | Error::ChangeForgotten { .. }

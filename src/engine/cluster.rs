@@ -645,8 +645,29 @@ impl EngineCluster {
         Ok(AdminResult::ServerChanged(movement))
     }
 
-    /// Checks that clients may start with `options`, and returns their settings. Their keys begin
-    /// with the session's prefix, followed by `prefix`.
+    /// Returns an error if `options` are not valid for this engine.
+    pub(crate) fn check_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+        Workload::check(options, self.max_value())?;
+        if let Load::Clients(given) = options.load
+            && given > MAX_CLIENTS
+        {
+            return Err(Error::Setting { setting: "clients", given, least: 1, most: MAX_CLIENTS });
+        }
+
+        let read_level = if options.reads > 0.0 { options.level } else { None };
+        let write_level = if options.reads < 1.0 { options.level } else { None };
+        self.check_request_levels(read_level, write_level)?;
+
+        // Real time passes while the prompt waits, so forgotten clients would go on writing.
+        if options.is_endless() {
+            let message = "clients on a real engine need `--for`";
+            return Err(error(ErrorCode::Usage, message, "add `--for 10s`"));
+        }
+        Ok(())
+    }
+
+    /// Admits clients with `options`, and returns their settings. Their keys begin with the
+    /// session's prefix, followed by `prefix`.
     fn plan(
         &mut self,
         options: ClientsOptions,
@@ -654,12 +675,6 @@ impl EngineCluster {
         prefix: &str,
         max_requests: u64,
     ) -> Result<ClientsPlan, Error> {
-        Workload::check(options, self.max_value())?;
-        if let Load::Clients(given) = options.load
-            && given > MAX_CLIENTS
-        {
-            return Err(Error::Setting { setting: "clients", given, least: 1, most: MAX_CLIENTS });
-        }
         if let Some(others) = &self.clients {
             let message = format!("{} clients are still running", others.count());
             return Err(error(
@@ -669,15 +684,9 @@ impl EngineCluster {
             ));
         }
 
-        let has_reads = options.reads > 0.0;
-        let has_writes = options.reads < 1.0;
-        let read_level = if has_reads { options.level } else { None };
-        let write_level = if has_writes { options.level } else { None };
-        self.check_request_levels(read_level, write_level)?;
-
         let permit =
             self.admit(Demand::for_clients(&options, workload::client_count(options.load)))?;
-        if has_writes {
+        if options.reads < 1.0 {
             self.use_prefix()?;
         }
         Ok(ClientsPlan {
@@ -710,6 +719,21 @@ impl EngineCluster {
     /// Returns the report of the clients, if they have ended since the previous call.
     pub(crate) fn take_clients(&mut self) -> Option<ClientsReport> {
         self.clients.take_if(|clients| clients.has_ended()).map(BackgroundClients::finish)
+    }
+
+    /// Waits until the clients have ended, or until Ctrl-C.
+    pub(crate) fn await_clients(&mut self) {
+        let Some(clients) = &self.clients else { return };
+        while !clients.has_ended() && !self.retry.is_interrupted() {
+            self.retry.pause();
+        }
+    }
+
+    /// Stops the clients, and leaves their report for [`Self::take_clients`].
+    pub(crate) fn end_clients(&mut self) {
+        if let Some(clients) = &mut self.clients {
+            clients.stop();
+        }
     }
 
     /// Runs each workload on scratch keys, outside the history, then deletes the keys.
@@ -748,7 +772,8 @@ impl EngineCluster {
             let history = SharedHistory::new(HistoryRecorder::default());
             let plan = self.plan(options, history, BENCHMARK, max_requests)?;
             self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
-            reports.extend(self.finish_clients());
+            self.await_clients();
+            reports.extend(self.stop_clients());
             if let Some(why) = reports.last().and_then(|report| report.stopped_by.clone()) {
                 return Err(Error::External(why.context("the benchmark was stopped")));
             }

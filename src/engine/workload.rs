@@ -14,7 +14,8 @@ use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Duration, Key, Levels, Time, Value, escape};
 use kvsim_sim::api::workload::{FaultLog, Workload, WorkloadRequest};
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport,
+    ClientsOptions, ClientsReport, ClientsSample, Diagnostic, Error, ErrorCode, KeyAction, Load,
+    OpReport,
 };
 use kvsim_sim::history::{HistoryRecorder, Ticket};
 
@@ -251,7 +252,15 @@ impl BackgroundClients {
         self.faults.update(self.shared.clock.now(), faults);
     }
 
-    /// Stops each client after its outstanding request, and returns the report.
+    /// Returns what the clients have seen since the previous call, or `None` if they had ended by
+    /// then.
+    pub fn take_sample(&self) -> Option<ClientsSample> {
+        let has_ended = self.has_ended();
+        let RunState { workload, ended, .. } = &mut *locked(&self.shared.state);
+        workload.take_sample(if has_ended { *ended } else { self.shared.clock.elapsed() })
+    }
+
+    /// Stops the clients, and returns the report.
     pub fn finish(mut self) -> ClientsReport {
         self.stop();
         let RunState { workload, ended, .. } = &mut *locked(&self.shared.state);
@@ -268,7 +277,8 @@ impl BackgroundClients {
         report
     }
 
-    fn stop(&mut self) {
+    /// Stops each client after its outstanding request.
+    pub fn stop(&mut self) {
         self.shared.stop();
         for thread in self.threads.drain(..) {
             thread.thread().unpark();

@@ -149,6 +149,22 @@ impl Console {
         Ok(())
     }
 
+    /// Lets clients that have an end run to it, and prints their report.
+    pub fn finish_clients(&mut self, session: &mut dyn Session, driver: &mut dyn Driver) {
+        self.output.start_spinner("clients");
+        session.finish_clients(&mut PrintedProgress { output: &mut self.output, driver });
+        self.output.end_progress();
+        // Ignore an error, because standard output may be a closed pipe.
+        let _ = self.report(session.take_reports(), driver);
+    }
+
+    /// Stops the clients, if there are any, and prints their report.
+    pub fn stop_clients(&mut self, session: &mut dyn Session, driver: &mut dyn Driver) {
+        session.stop_clients();
+        // Ignore an error, because standard output may be a closed pipe.
+        let _ = self.report(session.take_reports(), driver);
+    }
+
     /// Reports that Ctrl-C stopped a script or a line between two commands.
     pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
         let place = match line {

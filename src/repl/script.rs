@@ -18,7 +18,6 @@ use crate::command::script_header;
 use crate::command::{
     Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files,
 };
-use crate::session::progress::Report;
 use crate::session::save;
 
 /// The driver of the top-level script. It counts the failures that determine the exit code.
@@ -39,8 +38,8 @@ impl Batch {
         Batch { bail, ..Batch::default() }
     }
 
-    /// Waits for the clients of a real cluster, and returns the exit status for the script's
-    /// `result`.
+    /// Lets the clients finish, or stops them if they have no end. Returns the exit status for the
+    /// script's `result`.
     pub fn finish(
         mut self,
         repl: &mut Repl,
@@ -58,11 +57,11 @@ impl Batch {
             Err(error) => return Err(error),
             Ok(Flow::Interrupted) => return Ok(SessionStatus::Interrupted),
             Ok(_) => {
-                if let Ok(servers) = repl.session.backend().servers() {
-                    let report = servers.finish_clients().map(Report::clients_ended);
-                    // Ignore a write error, because standard output may have been closed.
-                    let _ = repl.console.report(report, &mut self);
+                repl.console.finish_clients(&mut *repl.session, &mut self);
+                if repl.console.interrupt.is_set() {
+                    return Ok(SessionStatus::Interrupted);
                 }
+                repl.console.stop_clients(&mut *repl.session, &mut self);
             }
         }
 

@@ -87,6 +87,14 @@ impl Session for RealSession {
         reports
     }
 
+    fn finish_clients(&mut self, _: &mut dyn Progress) {
+        self.cluster.await_clients();
+    }
+
+    fn stop_clients(&mut self) {
+        self.cluster.end_clients();
+    }
+
     fn keys_to_clear(&mut self) -> Result<KeyCount, Error> {
         self.cluster.check_not_guest()?;
         Ok(self.cluster.key_count()?.found)
@@ -192,8 +200,11 @@ fn run_plain(
 
     // Some commands need a report first, or change how keys are put.
     match &command {
-        Command::Simulator(SimulatorCommand::Clients(_)) => {
-            report_clients(cluster.take_clients(), progress)?
+        // New clients replace the running ones, unless they would be refused.
+        Command::Simulator(SimulatorCommand::Clients(options))
+            if cluster.check_clients(*options).is_ok() =>
+        {
+            report_clients(cluster.stop_clients(), progress)?
         }
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
             let note = "`dump` is not a backup, because it writes only plain values with keys of \
@@ -236,7 +247,8 @@ fn report_clients(
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
 fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> CommandResult {
-    report_clients(cluster.finish_clients(), progress)?;
+    cluster.await_clients();
+    report_clients(cluster.stop_clients(), progress)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
     let mut show = |waited, limit| progress.show(Milestone::Advanced(waited, limit));
     if cluster.is_healed()

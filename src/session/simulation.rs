@@ -31,7 +31,7 @@ use std::sync::Arc;
 use kvsim_core::ring::Member;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, ErrorCode};
+use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::api::{Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
@@ -49,7 +49,7 @@ use crate::command::grammar::{BulkCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::{duration_literal, plural};
 use crate::command::settings::{self, Overrides};
 use crate::command::{
-    Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
+    self, Command, CommandBackend, CommandError, CommandResult, Effect, ParsedCommand, Response,
     UsageError,
 };
 use crate::page::svg;
@@ -198,6 +198,7 @@ impl Session for Simulation {
                 let in_flight = self.cluster().inspect().requests_in_flight();
                 Ok(Response::Advanced {
                     activity: Vec::new(),
+                    clients: None,
                     now,
                     in_flight,
                     change: self.cluster().inspect().change_under_way(),
@@ -232,6 +233,38 @@ impl Session for Simulation {
 
     fn take_reports(&mut self) -> Vec<Report> {
         mem::take(&mut self.player.reports)
+    }
+
+    fn finish_clients(&mut self, progress: &mut dyn Progress) {
+        if !self.is_usable() {
+            return;
+        }
+        let cluster = &mut self.player.cluster;
+        let Some(end) = cluster.inspect().workload().end() else { return };
+        let start = cluster.now();
+        let mut show = |milestone| {
+            // `ycsb-load` ends at a time that is not known in advance.
+            if end < Time::NEVER {
+                progress.show(milestone);
+            }
+        };
+        cluster.finish_clients(command::time_progress(start, end.since(start), &mut show));
+        self.player.report_ended();
+    }
+
+    fn stop_clients(&mut self) {
+        self.stop_time();
+        if !self.is_usable() {
+            return;
+        }
+        // The report is due even if Ctrl-C has ended the session. A further Ctrl-C ends this wait.
+        let was_interrupted = self.interrupt.is_set();
+        self.interrupt.set(false);
+        self.player.cluster.stop_clients();
+        if was_interrupted {
+            self.interrupt.set(true);
+        }
+        self.player.report_ended();
     }
 
     fn keys_to_clear(&mut self) -> Result<KeyCount, Error> {
@@ -274,6 +307,7 @@ impl Simulation {
     ) -> CommandResult {
         let opens_file = parsed.opens_file();
         let ParsedCommand { command, effect, .. } = parsed;
+        let stops_clients = player::stops_clients(&command);
 
         // Run the command. If it reads a file or a pipe, keep a copy of that input for replays.
         let mut entry = Entry::new(typed, Action::Nothing);
@@ -309,6 +343,11 @@ impl Simulation {
         }
         self.push(entry);
 
+        if stops_clients {
+            for report in self.take_reports() {
+                progress.report(report)?;
+            }
+        }
         self.store_setting(&result);
         self.explain_restored_nodes(&result);
         result
@@ -441,11 +480,15 @@ impl Simulation {
 
     /// Fsyncs the data directory, if there is one.
     pub fn sync(&mut self) -> Result<(), Error> {
-        let Some(directory) = &self.directory else { return Ok(()) };
-        if directory.check_usable().is_err() {
+        if self.directory.is_none() || !self.is_usable() {
             return Ok(());
         }
         self.player.cluster.session().sync_host()
+    }
+
+    /// Returns false if nothing may be written to the data directory any more.
+    fn is_usable(&self) -> bool {
+        self.directory.as_ref().is_none_or(|directory| directory.check_usable().is_ok())
     }
 
     /// Turns the directory's periodic fsync on or off to match the sync policy, and returns the
@@ -462,8 +505,7 @@ impl Simulation {
         let Some(directory) = &self.directory else { return Ok(()) };
         directory.check_usable()?;
         let result = self.player.cluster.shut_down();
-        let ended = self.player.take_ended();
-        self.player.report(ended);
+        self.player.report_ended();
 
         if let Some(change) = self.cluster().inspect().change_under_way() {
             let rest = if change.stage.is_some() {

@@ -32,6 +32,7 @@ mod second_day;
 mod settings;
 mod simulate;
 mod skew;
+mod traffic;
 mod ui;
 mod zones;
 

@@ -118,6 +118,19 @@ fn runs_conditional_writes(engine: &str) {
 }
 
 #[test]
+fn real_clients_need_an_end_and_replace_each_other() {
+    let run = Run::with(
+        &["--engine", "kvsim", "--nodes", "1", "--timeout", PATIENT],
+        "clients 1 --for 1h; clients 2; advance 10ms; clients 3 --for 10ms",
+    );
+    assert_eq!(run.codes(), ["KV-E401"]);
+    run.assert_advises("--for");
+    assert!(run.last("advance")["clients"]["ran_us"].as_u64().unwrap() >= 10_000);
+    assert_eq!(run.field("clients", "clients"), [1, 1, 3, 3]);
+    assert_eq!(run.field("clients", "done"), [false, true, false, true]);
+}
+
+#[test]
 fn partition_cuts_kvsim_processes() {
     let cut = "partition node3; put apple green --via node3; \
                put plum blue --via node3 --consistency one; advance 5s";

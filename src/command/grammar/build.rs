@@ -15,6 +15,9 @@ use crate::command::settings::{self, Change};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 
+/// The requests per second of `clients` alone: enough to see a fault, and cheap to simulate.
+const DEFAULT_RATE: usize = 100;
+
 pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
     let nodes = args.flag("--nodes", count);
     if nodes.is_some_and(|nodes| !(1..=MAX_NODES).contains(&nodes)) {
@@ -106,7 +109,7 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
     Ok(Command::Simulator(SimulatorCommand::Explain { key, action, options, verbose }))
 }
 
-/// `clients N`, `clients --rate R` or `clients stop`
+/// `clients`, `clients N`, `clients --rate R` or `clients stop`
 pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     let first = args.optional_text();
     if first.as_deref() == Some("stop") {
@@ -119,7 +122,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     let load = match (first.as_deref().and_then(count), args.flag("--rate", count)) {
         (Some(clients), None) => Load::Clients(clients),
         (None, Some(rate)) => Load::Rate(rate),
-        (None, None) => return Err(args.missing("N or `--rate`")),
+        (None, None) => Load::Rate(DEFAULT_RATE),
         (Some(_), Some(_)) => {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
@@ -137,8 +140,16 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     {
         return Err(args.bad_flag(flag, "needs `--retries`"));
     }
-    if ycsb == Some(Ycsb::Load) && args.has("--every") && !args.has("--for") {
-        return Err(args.bad_flag("--every", "needs `--for` with this workload"));
+    // Without an end, the rows of the report or the keys would fill the memory.
+    if !args.has("--for") {
+        if args.has("--every") {
+            return Err(args.bad_flag("--every", "needs `--for`"));
+        }
+        if ycsb == Some(Ycsb::D) {
+            return Err(
+                args.bad_flag("--workload ycsb-d", "keeps adding keys, so it needs `--for`")
+            );
+        }
     }
 
     let defaults = match ycsb {

@@ -137,10 +137,14 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--rate",
         required("R", ArgKind::Count),
-        "sends R requests per second without waiting for responses, instead of N clients",
+        "sends R requests per second without waiting for responses (default: 100)",
     ),
     option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (default: 50/50)"),
-    option("--for", required("D", ArgKind::Lifetime), "how long the clients run (default: 1s)"),
+    option(
+        "--for",
+        required("D", ArgKind::Lifetime),
+        "how long the clients run (default: until `clients stop`)",
+    ),
     CONSISTENCY,
     option(
         "--keys",
@@ -179,6 +183,6 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--every",
         required("D", ArgKind::Lifetime),
-        "also reports each interval of this length, as a table and as plots",
+        "also reports each interval of this length, as a table and as plots (needs `--for`)",
     ),
 ];

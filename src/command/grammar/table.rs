@@ -466,8 +466,8 @@ pub static SPECS: &[Spec] = &[
             ),
             switch(
                 "--history",
-                "instead reads every key again, and checks what the clients saw for lost writes, \
-                 stale reads and linearizability",
+                "instead stops simulated clients, reads every key again, and checks what the \
+                 clients saw for lost writes, stale reads and linearizability",
             ),
         ])
         .summary(
@@ -631,8 +631,10 @@ pub static SPECS: &[Spec] = &[
         .brief("let virtual time pass")
         .summary(
             "Lets virtual time pass, and summarises what the nodes did on their own: failure \
-             detection, elections, hinted handoff and repair. `events` lists the details. On a \
-             real engine it just waits.",
+             detection, elections, hinted handoff and repair. `events` lists the details. If \
+             clients run, a line says what they saw. Their errors include writes that timed out, \
+             and their rate counts only the time in which they sent requests. On a real engine \
+             it just waits.",
         )
         .example("advance 5s")
         .build(|args| {
@@ -703,16 +705,19 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("run `kvsim --engine kvsim`, which starts its own nodes")
         .flags(CLIENTS_FLAGS)
         .summary(
-            "Starts N clients that read and write while the next commands run. `clients stop` ends \
-             them early. Their report shows the latency of successful requests at the client (with \
-             `--rate`, from their arrival), and 99% of them took at most p99. A simulated cluster \
-             also counts stale reads. Its clients send at most 100,000 requests per second, and \
-             its nodes never get busy until you set a capacity, as with `config capacity 1000`. On \
-             a real engine that kvsim started, 1 write in 8 goes to a key that is written only \
-             once and 1 in 16 is an `incr`, so that `check` can count lost writes. See also `kvsim \
+            "Starts clients that read and write while time passes, until `clients stop` or the \
+             next `clients`. They send 100 requests per second. With N, that many clients each \
+             wait for a response and then send the next request, which is slower to simulate. \
+             Each `advance` says what the clients saw, and a report follows at their end. It \
+             shows the latency of successful requests at the client (with `--rate`, from their \
+             arrival), and 99% of them took at most p99. A simulated cluster also counts stale \
+             reads. Its clients send at most 100,000 requests per second, and its nodes never get \
+             busy until you set a capacity, as with `config capacity 1000`. A real engine needs \
+             `--for`. If kvsim started it, 1 write in 8 goes to a key that is written only once \
+             and 1 in 16 is an `incr`, so that `check` can count lost writes. See also `kvsim \
              guide load`.",
         )
-        .example("addnode node4; clients 50 --mix 90/10 --for 2s")
+        .example("clients; advance 5s; kill node2; advance 5s; clients stop")
         .build(build::clients),
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")

@@ -1,4 +1,5 @@
-//! Renders the start message and the final report of `clients`, the load generator.
+//! Renders the start message and the final report of `clients`, the load generator, and the line
+//! that `advance` prints about them.
 //!
 //! The report has three rates: requests *offered* (begun), *attempts* (including retries), and
 //! *goodput* (successes). Its time base is virtual if the cluster is simulated.
@@ -6,17 +7,16 @@
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    CacheReads, ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE,
-    NodeUtilisation, OperationMetrics, Stall, Ycsb,
+    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, Load, LoadInterval,
+    MAX_RATE, NodeUtilisation, OperationMetrics, Preload, QueueDrops, Stall, Ycsb,
 };
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{
-    clock, counted, duration_literal, grouped, percent, share, timespan,
+    clock, counted, duration_literal, grouped, percent, share, significant, timespan,
 };
-use crate::command::response::Preload;
 
 /// Writes a line such as `Started 60 clients (writes only), running for ..`.
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
@@ -33,6 +33,9 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     if let Some(level) = options.level {
         mix += &format!(", consistency {}", level.name());
     }
+    if options.is_endless() {
+        return out.line(&format!("Started {clients} ({mix}). `clients stop` ends them."));
+    }
     let end = if until == Time::NEVER {
         format!("until they have written {}", counted(options.keys, "key"))
     } else if out.base == TimeBase::Virtual {
@@ -45,6 +48,24 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
 
 pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
     out.line(&format!("Preloaded {} in {}.", counted(keys, "key"), timespan(took)));
+}
+
+/// Returns a line such as `Clients: 68 successes per second, 32.0% errors, p99 2.4 ms.`
+pub(super) fn sample(sample: &ClientsSample) -> String {
+    let ended = sample.successes + sample.failures;
+    if ended == 0 {
+        return "Clients: no request ended.".to_owned();
+    }
+
+    let mut parts = vec![format!("{} successes per second", rate(sample.goodput()))];
+    parts.push(match sample.failures {
+        0 => "no errors".to_owned(),
+        failures => format!("{}% errors", significant(100.0 * failures as f64 / ended as f64)),
+    });
+    if let Some(p99) = sample.p99 {
+        parts.push(format!("p99 {}", timespan(p99)));
+    }
+    format!("Clients: {}.", parts.join(", "))
 }
 
 /// Writes the final report: the summary, then the plots.
@@ -74,7 +95,7 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
         rate(total.goodput())
     ));
     errors(out, report);
-    by_kind(out, &report.operations);
+    by_kind(out, &report.operations, "client");
 
     stalls(out, report);
     match report.stale {
@@ -87,6 +108,7 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     keys_read(out, report);
     caveats(out, report);
     rates(out, report);
+    drops(out, report);
     if !report.intervals.is_empty() {
         out.row("");
         intervals(out, report);
@@ -243,6 +265,17 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
             "The busiest node was {node}: {} busy, with {waiting} queued at the end.",
             percent(*utilisation)
         ));
+    }
+}
+
+/// Reports the requests that queues dropped, which explain a latency that the other numbers do not.
+fn drops(out: &mut TextWriter, report: &ClientsReport) {
+    let Some(QueueDrops { overflowed, shed }) = report.drops else { return };
+    if overflowed > 0 {
+        out.line(&format!("Full queues dropped {} to replicas.", counted(overflowed, "request")));
+    }
+    if shed > 0 {
+        out.line(&format!("Load shedding dropped {} to replicas.", counted(shed, "request")));
     }
 }
 

@@ -23,8 +23,8 @@ use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault,
     FaultReport, MessageEnd, MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic,
-    ReadReport, RepairReport, RingChangeReport, RingPlan, StatsReport, StatusReport, TracedMessage,
-    TracedPhase, WriteReport, Ycsb,
+    Preload, ReadReport, RepairReport, RingChangeReport, RingPlan, StatsReport, StatusReport,
+    TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
@@ -36,9 +36,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::SettingChange;
-use crate::command::response::{
-    KeyResult, LoadReport, NodeResult, Preload, Response, StoreResponse,
-};
+use crate::command::response::{KeyResult, LoadReport, NodeResult, Response, StoreResponse};
 use crate::command::settings::{SettingReport, SettingValue};
 
 /// One line of output, with the `fields` of a response or an error.
@@ -611,7 +609,6 @@ fn clients_started(options: &ClientsOptions, until: Time, preload: Option<Preloa
     let level = options.level.map(Level::name);
     let until = if until < Time::NEVER { Some(until) } else { None };
     let rest = json!({ "reads": options.reads, "level": level, "until_us": until });
-    let preload = preload.map(|Preload { keys, took }| json!({ "keys": keys, "virtual_us": took }));
     merge([json!({ "done": false }), clients_load(options), rest, optional("preload", preload)])
 }
 

@@ -51,14 +51,14 @@ fn node_latencies(out: &mut TextWriter, nodes: &[NodeCounters]) {
         }
     }
     if !rows.is_empty() {
-        out.line("Latency:");
+        out.line("Latency of successes, measured at the coordinator:");
         out.table(["node", "op", "ok", "mean", "p50", "p95", "p99", "max"], 2, rows);
     }
 }
 
 /// Shows the output of `metrics`: the tables of operations, then a line for each other subject.
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
-    by_kind(out, &report.operations);
+    by_kind(out, &report.operations, "coordinator");
     if !report.nodes.is_empty() {
         by_coordinator(out, &report.nodes);
     }
@@ -286,8 +286,9 @@ fn describe_write(
     }
 }
 
-/// Adds a table with a row for each kind of operation that has occurred.
-pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
+/// Adds a table with a row for each kind of operation that has occurred. `place` says where the
+/// latencies were measured.
+pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics], place: &str) {
     let occurred = operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0);
     let rows: Vec<_> = occurred.map(cells).collect();
     if rows.is_empty() {
@@ -295,6 +296,9 @@ pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
     }
     let header = ["op", "ok", "failed", "indeterminate", "mean", "p50", "p95", "p99", "max"];
     out.table(header, 1, rows);
+    if operations.iter().any(|op| op.ok > 0) {
+        out.dim(&format!("Latencies are those of successes, measured at the {place}."));
+    }
 }
 
 fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
@@ -317,10 +321,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
 /// Formats an operation's name, its ok, failed and indeterminate counts, and its mean, p50, p95,
 /// p99 and maximum latency, in that order.
 fn cells(op: &OperationMetrics) -> [String; 9] {
-    // Simulated clients also record the latency of a timeout, so there may be latencies without a
-    // success.
-    let latency =
-        |time| if op.ok == 0 && op.max == Duration::ZERO { "-".to_owned() } else { timespan(time) };
+    let latency = |time| if op.ok == 0 { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
     [
         op.kind.name().to_owned(),

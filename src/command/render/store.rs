@@ -5,9 +5,10 @@
 //! not report are called `unknown` here, and are null.
 
 use kvsim_core::storage::store::StoreCounters;
+use kvsim_core::types::Duration;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::{
-    FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport,
+    ClientsSample, FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport,
 };
 use serde_json::Value;
 
@@ -35,12 +36,19 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
         StoreResponse::Resumed(name) => {
             line(format!("{name} is up."), with_unknown(("node", name.clone().into()), &["waited"]))
         }
-        StoreResponse::Waited(duration) => line(
-            format!("Waited {}.", timespan(*duration)),
-            vec![("took_us", duration.as_micros().into())],
-        ),
+        StoreResponse::Waited { duration, clients } => waited(*duration, clients.as_ref()),
         StoreResponse::Settled(report) => settled(report),
     }
+}
+
+fn waited(duration: Duration, sample: Option<&ClientsSample>) -> Findings {
+    let fields = vec![("took_us", duration.as_micros().into())];
+    let mut findings = line(format!("Waited {}.", timespan(duration)), fields);
+    if let Some(sample) = sample {
+        findings.remarks.push(super::clients::sample(sample));
+        findings.fields.push(("clients", serde_json::json!(sample)));
+    }
+    findings
 }
 
 fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {

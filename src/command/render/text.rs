@@ -123,8 +123,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Zone { results, .. } => node_results(out, results),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
-        Response::Advanced { activity, now, change, in_flight } => {
+        Response::Advanced { activity, clients, now, change, in_flight } => {
             activity::list(out, activity);
+            if let Some(sample) = clients {
+                out.line(&clients::sample(sample));
+            }
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }

@@ -93,9 +93,9 @@ fn ring_change_tip(result: &AdminResult) -> Option<Tip> {
 
 /// Says how far to advance time for clients that run for `duration`.
 fn clients_tip(duration: Duration) -> Tip {
-    // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
+    // With a fixed duration, allow time for the last requests to finish.
     let wait = if duration == Duration::MAX {
-        Duration::from_secs(60)
+        Duration::from_secs(5)
     } else {
         duration + Duration::SECOND
     };

@@ -89,7 +89,6 @@ pub(super) fn describe(error: &Error) -> String {
         Error::Busy { in_flight } => {
             format!("the limit of {in_flight} operations in flight has been reached")
         }
-        Error::ClientsRunning { .. } => "simulated clients are still running".to_owned(),
 
         // Ring changes that did not begin.
         Error::LeavingNodeDown { label } => {

@@ -70,7 +70,6 @@ fn messages_match_snapshot() {
         Error::LeavingNodeSuspect { label: "node2".into() },
         Error::NotServing { why: "it is shutting down" },
         Error::Busy { in_flight: 4_096 },
-        Error::ClientsRunning { clients: 50 },
         Error::ChangeInProgress { percent: 40, awaited: Vec::new() },
         Error::ChangeInProgress { percent: 40, awaited: vec![label()] },
         Error::ChangeUnfinished { percent: 40 },

@@ -15,9 +15,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Levels};
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, Error,
-    ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, OpReport, OpenTransactions,
-    Scanned, Servers, ServersReport,
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport,
+    ClientsSample, Error, ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest,
+    OpReport, OpenTransactions, Scanned, Servers, ServersReport,
 };
 
 use super::{EngineCluster, check_sees_roles};
@@ -176,6 +176,7 @@ impl Servers for EngineCluster {
     }
 
     fn start_clients(&mut self, mut options: ClientsOptions) -> Result<ClientsOptions, Error> {
+        self.check_clients(options)?;
         // Probes are writes whose loss no later write can hide. They use extra keys, which neither
         // a guest nor a YCSB workload may do.
         let has_writes = options.reads < 1.0;
@@ -186,12 +187,8 @@ impl Servers for EngineCluster {
         Ok(options)
     }
 
-    fn finish_clients(&mut self) -> Option<ClientsReport> {
-        let clients = self.clients.take()?;
-        while !clients.has_ended() && !self.retry.is_interrupted() {
-            self.retry.pause();
-        }
-        Some(clients.finish())
+    fn take_sample(&mut self) -> Option<ClientsSample> {
+        self.clients.as_ref()?.take_sample()
     }
 
     fn stop_clients(&mut self) -> Option<ClientsReport> {

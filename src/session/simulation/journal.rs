@@ -253,6 +253,11 @@ impl Entry {
         self.typed.is_some()
     }
 
+    /// Returns true if the command's output is hidden.
+    pub fn is_quiet(&self) -> bool {
+        self.typed.as_ref().is_some_and(|typed| typed.is_quiet)
+    }
+
     pub fn had_effect(&self) -> bool {
         self.outcome.impact > Impact::None
     }

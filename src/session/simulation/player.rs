@@ -27,7 +27,9 @@ use super::inputs;
 use super::journal::{Action, Entry, Fingerprint, Impact, ResultDigest, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::files::OpenFn;
-use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
+use crate::command::grammar::{
+    BulkCommand, DataCommand, SessionCommand, SimulatorCommand, TransactionCommand,
+};
 use crate::command::numbers::plural;
 use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::settings;
@@ -168,7 +170,9 @@ impl Player {
 
         let (mut result, effect) = match command {
             Command::Session(SessionCommand::CheckHistory) => {
-                (self.check_history(progress), Effect::Reads)
+                let has_clients = self.cluster.inspect().workload().is_running();
+                let effect = if has_clients { Effect::Writes } else { Effect::Reads };
+                (self.check_history(progress), effect)
             }
             command => {
                 let result =
@@ -194,6 +198,11 @@ impl Player {
         entry.outcome.impact = self.impact_since(&before, command, effect, &result);
         if entry.stop.is_none() {
             entry.stop = self.replay_stop(command);
+        }
+
+        // The report of the clients that the command has stopped belongs before its response.
+        if stops_clients(command) && !entry.is_quiet() {
+            self.report_ended();
         }
 
         // A command that `goto` has stopped has no response to record.
@@ -281,7 +290,7 @@ impl Player {
         entry.outcome.fingerprint = Some(Fingerprint { start_hash: self.start_hash, event_hash });
 
         let reports = self.take_ended();
-        if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
+        if entry.is_quiet() {
             return;
         }
         if let Some(answer) = &entry.answer {
@@ -328,6 +337,12 @@ impl Player {
         ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
 
+    /// Reports the background work that has finished.
+    pub fn report_ended(&mut self) {
+        let ended = self.take_ended();
+        self.report(ended);
+    }
+
     /// Narrates the reports from [`Player::take_ended`], and queues them to be shown.
     pub fn report(&mut self, reports: Vec<Report>) {
         for report in reports {
@@ -355,7 +370,7 @@ impl Player {
         step.spoil(self.cluster.open_transactions().ok()?)
     }
 
-    /// Reads every key of the history from all its replicas, and judges the history.
+    /// Stops the clients, reads every key of the history from all its replicas, and judges it.
     fn check_history(&mut self, progress: ProgressFn<'_>) -> CommandResult {
         if self.cluster.transactions().current().is_some() {
             let instead = "`commit` or `abort` first, or leave it open with `switch`".to_owned();
@@ -367,6 +382,9 @@ impl Player {
             .into());
         }
 
+        // Under an overload, each of the reads below would wait for its timeout.
+        self.cluster.stop_clients();
+
         let keys = self.cluster.inspect().history_keys();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
@@ -377,6 +395,15 @@ impl Player {
         };
         Ok(verdict::judge(&self.cluster.inspect().history(), unread))
     }
+}
+
+/// Returns true if the command begins by stopping the clients that are running.
+pub fn stops_clients(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Simulator(SimulatorCommand::Clients(_))
+            | Command::Session(SessionCommand::CheckHistory)
+    )
 }
 
 /// Classifies a command by its declared `effect` and its `result`. `has_advanced` is true if time

@@ -9,9 +9,9 @@ use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 use super::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    ClientsOptions, ClientsReport, FailoverReport, Fault, FaultReport, HealReport, HealScope,
-    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport,
-    ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
+    ClientsOptions, ClientsReport, ClientsSample, FailoverReport, Fault, FaultReport, HealReport,
+    HealScope, LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement,
+    PowerLossReport, ReplicaCopy, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 use super::workload::KEY_PREFIX;
@@ -213,8 +213,8 @@ pub trait Servers {
     /// Starts background clients, and returns their effective options.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
 
-    /// Waits until the clients have ended, and returns their report. Ctrl-C ends them early.
-    fn finish_clients(&mut self) -> Option<ClientsReport>;
+    /// Returns what the clients have seen since the previous call, or `None` if none ran.
+    fn take_sample(&mut self) -> Option<ClientsSample>;
 
     /// Stops the clients and returns their report, or `None` if there are none.
     fn stop_clients(&mut self) -> Option<ClientsReport>;

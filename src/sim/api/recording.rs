@@ -173,7 +173,7 @@ pub enum RecordedEvent {
     },
     /// A node's counts are unknown until its next `Figures` event.
     Uncounted { node: NodeName },
-    /// Simulated clients begin or end. They begin no request after `until_us`.
+    /// Simulated clients begin or end. They begin no request after `until_us`, if that is set.
     Clients {
         running: bool,
         #[serde(skip_serializing_if = "Option::is_none")]

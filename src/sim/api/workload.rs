@@ -13,12 +13,13 @@
 //! unique value, so all keys but the counters qualify for the fast linearizability check.
 //!
 //! # Latency
-//! A request's latency includes all its attempts. An open loop records it only for successes. A
-//! closed loop also records it for a request that got no response, because its client waited.
+//! A request's latency is measured at the client, and includes all its attempts. Only a success has
+//! one.
 //!
 //! A waiting client sends nothing, so in a closed loop a long pause shows up as only one slow
 //! request among thousands (coordinated omission). No samples are made up to correct that. Instead
-//! the report lists the slow requests separately, as a [`Stall`].
+//! the report lists the slow requests separately, as a [`Stall`]. That includes those which got no
+//! response, because their clients waited too.
 
 mod errors;
 mod keys;
@@ -36,8 +37,8 @@ use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::Error;
 use super::report::{
-    ClientsOptions, ClientsReport, Load, LoadInterval, MAX_RATE, NodeUtilisation, OpReport, Stall,
-    Ycsb,
+    ClientsOptions, ClientsReport, ClientsSample, Load, LoadInterval, MAX_RATE, NodeUtilisation,
+    OpReport, Stall, Ycsb,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -65,6 +66,8 @@ pub struct Workload {
     reads: OpStats,
     writes: OpStats,
     increments: OpStats,
+    /// In a closed loop, the requests that a client has waited for, with or without a response.
+    waits: OpStats,
     /// The number of reads that found no value.
     empty_reads: u64,
     /// The number of requests that could not be sent in time.
@@ -173,6 +176,7 @@ impl Workload {
             reads: OpStats::default(),
             writes: OpStats::default(),
             increments: OpStats::default(),
+            waits: OpStats::default(),
             empty_reads: 0,
             unsent: 0,
             errors: ErrorTally::default(),
@@ -327,16 +331,17 @@ impl Workload {
 
     fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
         let took = now - request.arrived;
-        let has_latency = match self.options.load {
-            Load::Clients(_) => status == OpStatus::Ok || request.was_unanswered,
-            Load::Rate(_) => status == OpStatus::Ok,
-        };
+        let is_ok = status == OpStatus::Ok;
+        if matches!(self.options.load, Load::Clients(_)) && (is_ok || request.was_unanswered) {
+            self.waits.ended(status, Some(took));
+        }
+
         let stats = match request.probe {
             Some(Probe::Counter(_)) => &mut self.increments,
             _ if request.is_write => &mut self.writes,
             _ => &mut self.reads,
         };
-        stats.ended(status, if has_latency { Some(took) } else { None });
+        stats.ended(status, if is_ok { Some(took) } else { None });
         self.timeline.on_end(status, took);
     }
 
@@ -352,24 +357,23 @@ impl Workload {
         self.timeline.end_interval(now, busiest);
     }
 
+    /// Returns what the clients have seen since the previous call, or `None` if they began no
+    /// requests in that time.
+    pub fn take_sample(&mut self, now: Duration) -> Option<ClientsSample> {
+        self.timeline.take_sample(now)
+    }
+
     /// Returns the report of a run that `took` this long, without the parts that only its driver
     /// knows.
     pub fn report(&self, took: Duration) -> ClientsReport {
-        let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
-        let overall = all.report(OperationKind::Any);
-        let threshold = (overall.p50 * STALL_FACTOR).max(MIN_STALL);
-        let (requests, waited) = all.slower_than(threshold);
-
-        let is_closed_loop = matches!(self.options.load, Load::Clients(_));
-        let stall = if is_closed_loop && requests > 0 {
-            Some(Stall { requests, threshold, waited })
-        } else {
-            None
-        };
+        let median = self.waits.report(OperationKind::Any).p50;
+        let threshold = (median * STALL_FACTOR).max(MIN_STALL);
+        let (requests, waited) = self.waits.slower_than(threshold);
+        let stall = if requests > 0 { Some(Stall { requests, threshold, waited }) } else { None };
 
         // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends
         // with its arrivals.
-        let (total, late_successes) = if is_closed_loop {
+        let (total, late_successes) = if matches!(self.options.load, Load::Clients(_)) {
             (LoadInterval { to: took, ..self.timeline.total() }, 0)
         } else {
             (self.timeline.total(), self.timeline.late_successes())
@@ -393,6 +397,7 @@ impl Workload {
             stall,
             stale: None,
             write_backs: None,
+            drops: None,
             existing_keys: None,
             preloaded: None,
             cache: None,

@@ -13,27 +13,33 @@ use std::task::Poll;
 
 use kvsim_core::types::{Key, Level, NodeId};
 
-use super::Cluster;
+use super::{Cluster, WorkloadState};
 use crate::api::workload::preloaded_value;
-use crate::api::{ClientsOptions, Error, KeyAction, RequestOptions, StorageError};
+use crate::api::{ClientsOptions, Error, KeyAction, Preload, RequestOptions, StorageError};
 use crate::world::World;
 
 impl Cluster {
     /// Writes the missing keys of simulated clients, then starts the clients. They run whenever
-    /// virtual time moves. Returns the number of keys written.
+    /// virtual time moves. Clients that are running are [stopped](Cluster::stop_clients) first.
     ///
     /// # Errors
     /// E135 without nodes, E401 for a setting out of range, such as more than
-    /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large, E203 while other
-    /// clients run. After an interrupt no client runs, but some keys may have been written.
+    /// [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for values that are too large. After an
+    /// interrupt no new client runs, but some keys may have been written.
     #[doc(hidden)]
-    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<u64, Error> {
-        let keys = self.workload.prepare(&self.world, &self.observers, options)?;
+    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<Preload, Error> {
+        let keys = WorkloadState::prepare(&self.world, &self.observers, options)?;
+        self.stop_clients();
+        if self.workload.is_running() {
+            return Err(StorageError::Interrupted.into());
+        }
+
         let batch_keys = (BATCH_BYTES / options.value_size.max(1)).clamp(1, BATCH_KEYS);
 
         // The world recognizes the preload's puts by their range of operation ids.
         let first = self.world.clients.next_operation;
         self.world.clients.preload = first..first;
+        let started = self.world.now;
         let mut preloaded = 0;
         for batch in keys.to_preload.chunks(batch_keys) {
             if self.is_interrupted() {
@@ -48,7 +54,7 @@ impl Cluster {
         }
 
         self.workload.start(&mut self.world, &mut self.observers, options, keys, preloaded);
-        Ok(preloaded)
+        Ok(Preload { keys: preloaded, took: self.world.now.since(started) })
     }
 
     /// Writes `keys` concurrently, and returns how many puts were acknowledged.

@@ -21,7 +21,9 @@ use super::observers::Observers;
 use super::replies::Replies;
 use super::workload::WorkloadState;
 use crate::api::stats::OpStatus;
-use crate::api::{Absence, ClientsReport, Error, OpReport, RequestOptions, TransactionReport};
+use crate::api::{
+    Absence, ClientsReport, ClientsSample, Error, OpReport, RequestOptions, TransactionReport,
+};
 use crate::world::World;
 use crate::world::clients::{MAX_IN_FLIGHT, PendingClient};
 use crate::world::event::SimEvent;
@@ -207,6 +209,12 @@ impl Clients<'_> {
     /// Takes the report of the simulated clients, if they have ended since the previous call.
     pub fn take_report(&mut self) -> Option<ClientsReport> {
         self.workload.take_report()
+    }
+
+    /// Returns what the simulated clients have seen since the previous call, or `None` if none
+    /// ran. This does not affect the run.
+    pub fn take_sample(&mut self) -> Option<ClientsSample> {
+        self.workload.take_sample(self.world.now)
     }
 }
 

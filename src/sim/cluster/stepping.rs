@@ -173,6 +173,16 @@ impl Cluster {
         were_running
     }
 
+    /// Runs events until the simulated clients have ended, unless they are endless. Calls
+    /// `progress` with the virtual time after each event. An interrupt ends the wait.
+    #[doc(hidden)]
+    pub fn finish_clients(&mut self, mut progress: impl FnMut(Time)) {
+        while self.workload.end().is_some() && !self.is_interrupted() {
+            self.step_until_stop();
+            progress(self.world.now);
+        }
+    }
+
     /// Waits up to ten virtual seconds for the direct effects since
     /// [`begin_command`](super::SessionControl::begin_command). Before the first command, waits for
     /// the cluster to start up.

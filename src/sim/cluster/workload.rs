@@ -40,8 +40,8 @@ use self::key_set::KeySet;
 use super::observers::Observers;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    CacheReads, ClientsOptions, ClientsReport, Error, KeyRequest, Load, MAX_RATE, NodeUtilisation,
-    OpReport, RequestOptions, ValueSource,
+    CacheReads, ClientsOptions, ClientsReport, ClientsSample, Error, KeyRequest, Load, MAX_RATE,
+    NodeUtilisation, OpReport, QueueCounts, QueueDrops, RequestOptions, ValueSource,
 };
 use crate::world::World;
 use crate::world::event::SimEvent;
@@ -59,6 +59,8 @@ pub struct WorkloadState {
     running: Option<SimulatedClients>,
     /// The report of the last run, until it is taken.
     ended: Option<ClientsReport>,
+    /// The last sample of that run, until it is taken.
+    last_sample: Option<ClientsSample>,
     /// The number of runs so far.
     runs: u64,
     /// The number of the last run that has ended, and its successes per second.
@@ -80,8 +82,23 @@ impl WorkloadState {
         self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    /// Returns true from the start of a run until its last request has ended.
+    pub fn is_running(&self) -> bool {
         self.running.is_some()
+    }
+
+    /// Returns the latest time at which the running clients begin a request. Returns `None` if
+    /// there are none, or if they run until they are stopped.
+    pub fn end(&self) -> Option<Time> {
+        let Workload { options, started, .. } = self.running.as_ref()?.workload;
+        if options.is_endless() { None } else { Some(started + options.duration) }
+    }
+
+    /// Returns what the clients have seen since the previous call, or `None` if none ran.
+    pub(super) fn take_sample(&mut self, now: Time) -> Option<ClientsSample> {
+        let last_sample = self.last_sample.take();
+        let Some(SimulatedClients { workload, .. }) = &mut self.running else { return last_sample };
+        workload.take_sample(now.since(workload.started))
     }
 
     pub(super) fn take_report(&mut self) -> Option<ClientsReport> {
@@ -90,7 +107,6 @@ impl WorkloadState {
 
     /// Checks that a run can start, and chooses its keys.
     pub(super) fn prepare(
-        &self,
         world: &World,
         observers: &Observers,
         options: ClientsOptions,
@@ -99,14 +115,10 @@ impl WorkloadState {
             return Err(Error::NoNodes);
         }
         Workload::check(options, world.config.max_value)?;
-        if let Some(running) = &self.running {
-            let clients = running.scheduled_turns + running.waiting.len();
-            return Err(Error::ClientsRunning { clients });
-        }
         KeySet::choose(world, &observers.checkers.acks, &options)
     }
 
-    /// Starts a prepared run, and schedules its first requests.
+    /// Starts a prepared run, and schedules its first requests. The previous run must have ended.
     pub(super) fn start(
         &mut self,
         world: &mut World,
@@ -129,6 +141,7 @@ impl WorkloadState {
             scheduled_turns: 0,
             stale_reads: 0,
             write_backs: 0,
+            queues_at_start: world.queue_counts(),
             interval_timer: None,
             work_at_start: WorkDone::capture(world),
             work_at_interval: WorkDone::capture(world),
@@ -301,10 +314,20 @@ impl WorkloadState {
             world.queue.reset(&mut clients.interval_timer, Time::NEVER, SimEvent::ClientInterval);
         }
 
-        let mut report = clients.workload.report(world.now.since(clients.workload.started));
+        let took = world.now.since(clients.workload.started);
+        self.last_sample = clients.workload.take_sample(took);
+
+        let mut report = clients.workload.report(took);
         report.stale = Some(clients.stale_reads);
-        report.write_backs =
-            if world.config.capacity.is_some() { Some(clients.write_backs) } else { None };
+        let (before, after) = (clients.queues_at_start, world.queue_counts());
+        // Requests pass through queues only while the nodes have a capacity.
+        if after.arrived > before.arrived {
+            report.write_backs = Some(clients.write_backs);
+            report.drops = Some(QueueDrops {
+                overflowed: after.overflowed - before.overflowed,
+                shed: after.shed - before.shed,
+            });
+        }
         if !clients.other_keys.is_empty() {
             report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
         }
@@ -335,6 +358,7 @@ struct SimulatedClients {
     stale_reads: u64,
     /// The number of puts that read repair has sent.
     write_backs: u64,
+    queues_at_start: QueueCounts,
     /// The report divides the run into intervals. This event ends the present one.
     interval_timer: Option<EventId>,
     /// The work of the nodes at the start of the run, and at the start of that interval.
@@ -366,24 +390,23 @@ impl WorkDone {
         WorkDone { at: world.now, busy }
     }
 
-    /// Returns the node that has worked the most since `at`; among equals, the one with the longest
-    /// queue. Returns `None` if the nodes have no capacity limit.
+    /// Returns the node with the highest utilisation since `at`; among equals, the one with the
+    /// longest queue. Returns `None` if the nodes have no capacity limit.
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
 
-        // `max_by_key` takes the last of equal nodes, so the order is reversed to get the first.
-        let work = world.hosts.iter().rev().map(|(id, host)| {
+        // `max_by` takes the last of equal nodes, so the order is reversed to get the first.
+        let nodes = world.hosts.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
-            (host.queue.busy_time(world.now) - before, host)
+            let busy = host.queue.busy_time(world.now) - before;
+            let existed = world.now.since(self.at.max(host.added_at));
+            NodeUtilisation {
+                node: host.name.to_string(),
+                utilisation: busy.as_micros() as f64 / existed.as_micros().max(1) as f64,
+                queue: host.queue.len() as u64,
+            }
         });
-        let (busy, host) = work.max_by_key(|(busy, host)| (*busy, host.queue.len()))?;
-        let utilisation =
-            busy.as_micros() as f64 / world.now.since(self.at).as_micros().max(1) as f64;
-        Some(NodeUtilisation {
-            node: host.name.to_string(),
-            utilisation,
-            queue: host.queue.len() as u64,
-        })
+        nodes.max_by(|a, b| a.utilisation.total_cmp(&b.utilisation).then(a.queue.cmp(&b.queue)))
     }
 }
 

@@ -39,7 +39,7 @@ use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::message::{Origin, Reply, Request};
-use kvsim_core::types::{Key, NodeId};
+use kvsim_core::types::{Key, NodeId, Time};
 
 use self::held::HeldVersions;
 use self::keys::{PendingWrite, TypedKeys};
@@ -227,7 +227,8 @@ impl Recorder {
                 self.count_request(world, OpStatus::Failed)
             }
             Observation::Clients { until } => {
-                let event = RecordedEvent::Clients { running: until.is_some(), until_us: until };
+                let until_us = until.filter(|until| *until < Time::NEVER);
+                let event = RecordedEvent::Clients { running: until.is_some(), until_us };
                 self.tape.add_permanent(world.now, [event]);
             }
             Observation::Requested { id, client } => self.on_start(world, id, client),

@@ -27,6 +27,8 @@ use super::queue::EventId;
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     pub(crate) name: Arc<str>,
+    /// The time at which it was added to the world.
+    pub(crate) added_at: Time,
     pub(crate) process: Option<HostProcess>,
     /// The number of processes started here.
     pub(crate) generation: u64,

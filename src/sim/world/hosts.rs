@@ -43,9 +43,10 @@ pub struct Hosts {
 
 impl Hosts {
     /// Adds a host that is down.
-    pub(super) fn insert(&mut self, member: &Member) {
+    pub(super) fn insert(&mut self, member: &Member, now: Time) {
         self.names.insert(member.id, Arc::clone(&member.name));
-        self.hosts.insert(member.id, Host { name: Arc::clone(&member.name), ..Host::default() });
+        let host = Host { name: Arc::clone(&member.name), added_at: now, ..Host::default() };
+        self.hosts.insert(member.id, host);
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {

@@ -145,7 +145,7 @@ impl World {
     }
 
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
-        self.hosts.insert(member);
+        self.hosts.insert(member, self.now);
         self.network.update_cuts(&self.hosts);
         sink.observe(self, Observation::HostAdded(member.id));
     }

@@ -52,7 +52,7 @@ fn put_waits_for_no_faulty_replica_and_no_other_client() {
 fn faults_and_inspection_take_no_time() {
     assert_eq!(
         duration(
-            "clients 5; drop 100%; advance 5s",
+            "clients 5 --for 1s; drop 100%; advance 5s",
             "drop 0%; kill node1; show; stats; leader; check"
         ),
         0
@@ -80,7 +80,7 @@ fn exit_delivers_writes_and_hints() {
 
 #[test]
 fn exit_ends_clients_and_transactions_and_leaves_killed_nodes() {
-    let commands = "kill node3; clients 5 --for 1h; advance 10ms; begin; put apple red";
+    let commands = "kill node3; clients 5; advance 10ms; begin; put apple red";
     let said = ["requests succeeded", "t1 was not committed", "but 1 log could not be synced"];
     assert_sessions(&[], [(commands, &said), ("get apple; leader", &["(nil)", "is the leader"])]);
 }

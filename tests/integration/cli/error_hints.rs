@@ -486,13 +486,10 @@ fn note_names_the_end_of_a_slow_commit() {
 }
 
 #[test]
-fn e203_advance_finishes_running_clients() {
-    advised(
-        "clients 2 --for 1s; clients 2 --for 1s",
-        "KV-E203",
-        "`advance` until",
-        "advance 3s; clients 2 --for 1s",
-    );
+fn e203_suggested_commands_drain_a_busy_coordinator() {
+    let overload = "config nodes 1; config capacity 1; \
+                    clients --rate 25000 --mix 0/100 --keys 1 --for 200ms; advance 200ms; get a";
+    retried(overload, "KV-E203", "config capacity off; advance 10s");
 }
 
 #[test]

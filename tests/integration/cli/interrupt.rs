@@ -21,6 +21,21 @@ fn interrupt(mut child: Child) -> (Option<i32>, String) {
 }
 
 #[test]
+fn interrupted_script_reports_its_clients() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    // The first is stopped within a command, and the second while its clients finish.
+    for commands in ["clients; advance 1000h", "clients --for 1000h"] {
+        let mut child = spawn(folder.path(), &["-c", commands, "--format", "json"]);
+        let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
+        output.next().expect("the start of the clients").expect("text");
+
+        assert_eq!(interrupt(child).0, Some(130));
+        let report = output.next().expect("a report").expect("text");
+        assert_eq!(parsed(&report)["done"], true);
+    }
+}
+
+#[test]
 fn interrupted_load_keeps_acknowledged_lines() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let lines: String = (0..200_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();

@@ -76,9 +76,9 @@ const LAZY_SOLUTIONS: [(usize, &str); 24] = [
     (17, "commit; kill node2"),
     (17, "kill node2; commit"),
     (18, "addnode a; clients 60 --mix 100/0 --consistency one --for 2s; advance 3s"),
-    (19, "clients 60; advance 3s"),
+    (19, "clients 60 --for 1s; advance 3s"),
     (20, "advance 6m"),
-    (20, "clients stop; clients 1 --mix 100/0; advance 20s"),
+    (20, "clients stop; clients 1 --mix 100/0 --for 1s; advance 20s"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\

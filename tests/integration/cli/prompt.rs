@@ -469,9 +469,9 @@ fn in_columns(folder: &Path, columns: &str, arguments: &[&str]) -> (String, i32)
 
 #[test]
 fn answers_fit_40_columns() {
-    let commands = "config; config capacity 100; clients --rate 50 --every 500ms; advance 2s; \
-                    explain put a 1; explain get a; begin; incr b; incr c; explain commit; \
-                    log node1; cache node2";
+    let commands = "config; config capacity 100; clients --rate 50 --for 1s --every 500ms; \
+                    advance 2s; explain put a 1; explain get a; begin; incr b; incr c; \
+                    explain commit; log node1; cache node2";
     let (text, code) = in_columns(temporary().path(), "40", &["-c", commands]);
     assert_eq!(code, 0, "{text}");
     // A spinner may have been on the line before.

@@ -463,6 +463,7 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
         (
             "advance",
             Response::Advanced {
+                clients: None,
                 activity: Vec::new(),
                 now: Time(5_412_999),
                 in_flight: Vec::new(),

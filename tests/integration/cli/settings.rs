@@ -214,7 +214,7 @@ fn rates_agree_with_counts() {
 fn report_names_successes_of_draining_queue() {
     let report = |rate| {
         printed(
-            &format!("clients --rate {rate} --mix 100/0; advance 3s"),
+            &format!("clients --rate {rate} --mix 100/0 --for 1s; advance 3s"),
             &["--nodes", "1", "--capacity", "100"],
         )
     };
@@ -228,7 +228,8 @@ fn goto_reaches_a_moment_inside_stop() {
     let commands =
         "pause node3; clients 2 --consistency all; advance 5ms; clients stop; goto 500500us; clock";
     let (answers, _) = json(commands, &[]);
-    assert_eq!(answers.last().unwrap()["virtual_us"], 500_500);
+    let clock = answers.iter().find(|answer| answer["command"] == "clock");
+    assert_eq!(clock.unwrap()["virtual_us"], 500_500);
 }
 
 #[test]

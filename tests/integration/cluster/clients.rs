@@ -1,6 +1,5 @@
 //! Simulated clients.
 
-use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level};
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
@@ -123,10 +122,6 @@ fn invalid_client_runs_are_rejected() {
     let mut cluster = cluster_of(1, small(1));
     assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
     assert_eq!(cluster.start_clients(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
-    cluster.start_clients(clients(1, 0.5)).unwrap();
-    assert_eq!(cluster.start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
-    cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
-    cluster.advance(Duration::SECOND);
     cluster.start_clients(clients(1, 0.5)).unwrap();
 }
 

@@ -46,7 +46,7 @@ fn reads_are_slower_without_a_cache() {
         ] {
             let [uncached, cached] = [0, 1_000].map(|entries| {
                 let flags = format!("{flags} --cache-entries {entries}");
-                let commands = "fill 10; clients --rate 1000 --mix 100/0; advance 2s";
+                let commands = "fill 10; clients --rate 1000 --mix 100/0 --for 1s; advance 2s";
                 Session::run(seed, &flags, commands).operation("get", "mean_us")
             });
 
@@ -57,7 +57,7 @@ fn reads_are_slower_without_a_cache() {
 
 /// Returns the hit rate of a load, after a first run of it has warmed the caches.
 fn hit_rate(seed: u64, flags: &str, load: &str) -> f64 {
-    let run = format!("clients --rate 3000 {load}; advance 1100ms");
+    let run = format!("clients --rate 3000 {load} --for 1s; advance 1100ms");
     let session = Session::run(seed, flags, &format!("fill {KEYS}; {run}; {run}"));
     number(&session.report()["cache_hits"]) / session.operation("get", "ok")
 }

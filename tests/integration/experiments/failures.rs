@@ -61,7 +61,7 @@ fn lost_messages_only_lengthen_the_tail() {
         for flags in ["", "--nodes 6", "--nodes 5 --replicas 5"] {
             let [healthy, lossy @ ..] = [0, 2, 5, 10].map(|percent| {
                 let commands =
-                    format!("drop {percent}%; clients --rate 1000 --keys 100; advance 3s");
+                    format!("drop {percent}%; clients --rate 1000 --keys 100 --for 1s; advance 3s");
                 Session::run(seed, flags, &commands)
             });
             for session in lossy {

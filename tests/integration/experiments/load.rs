@@ -11,10 +11,24 @@ fn throughput_grows_with_the_nodes() {
         for (mix, cost) in [("0/100", 3.0), ("50/50", 2.5), ("100/0", 2.0)] {
             for nodes in [3, 6, 12] {
                 let flags = format!("--nodes {nodes} --capacity 500");
-                let commands = format!("clients {} --mix {mix}; advance 2s", 10 * nodes);
+                let commands = format!("clients {} --mix {mix} --for 1s; advance 2s", 10 * nodes);
                 let session = Session::run(seed, &flags, &commands);
                 assert_near(session.goodput(), f64::from(500 * nodes) / cost, 30.0);
             }
+        }
+    }
+}
+
+/// Little's law: in a closed loop, the number of clients is the throughput times the mean latency.
+#[test]
+fn closed_loop_obeys_littles_law() {
+    for seed in SEEDS {
+        for (clients, flags) in [(1, ""), (5, "--latency exp:0.1"), (40, "--capacity 500")] {
+            let commands = format!("clients {clients} --keys 100; advance 3s");
+            let session = Session::run(seed, flags, &commands);
+            let waited = |op| session.operation(op, "ok") * session.operation(op, "mean_us");
+            let mean_seconds = (waited("put") + waited("get")) / session.total("successes") / 1e6;
+            assert_near(session.goodput() * mean_seconds, f64::from(clients), 2.0);
         }
     }
 }

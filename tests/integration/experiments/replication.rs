@@ -9,7 +9,7 @@ fn latency_rises_with_the_consistency_level() {
     for seed in SEEDS {
         for flags in ["", "--nodes 8", "--nodes 5 --replicas 5", "--latency uniform:1,4"] {
             let sessions = ["one", "quorum", "all"].map(|level| {
-                let load = format!("clients --rate 1000 --keys 50 --consistency {level}");
+                let load = format!("clients --rate 1000 --keys 50 --consistency {level} --for 1s");
                 Session::run(seed, flags, &format!("{load}; advance 2s"))
             });
             for name in ["put", "get"] {
@@ -31,7 +31,7 @@ fn overlapping_quorums_prevent_stale_reads() {
             let flags = format!(
                 "--nodes 5 --replicas {replicas} --read {read} --write {write} --latency exp:0.5"
             );
-            let session = Session::run(seed, &flags, "clients 10 --keys 3; advance 2s");
+            let session = Session::run(seed, &flags, "clients 10 --keys 3 --for 1s; advance 2s");
             let stale = number(&session.report()["stale"]);
             assert_eq!(stale == 0.0, read + write > replicas, "{stale} stale reads");
         }
@@ -119,8 +119,9 @@ fn quorum_hides_one_slow_replica() {
             let [quorum, all] = ["quorum", "all"].map(|level| {
                 let flags = format!("--nodes {replicas} --replicas {replicas} --write {level}");
                 let [healthy, slow] = [1.0, factor].map(|factor| {
-                    let commands =
-                        format!("slow node2 {factor}x; clients --rate 200 --mix 0/100; advance 2s");
+                    let commands = format!(
+                        "slow node2 {factor}x; clients --rate 200 --mix 0/100 --for 1s; advance 2s"
+                    );
                     Session::run(seed, &flags, &commands).total("p50_us")
                 });
                 slow / healthy
@@ -142,7 +143,8 @@ fn replicas_divide_the_write_throughput() {
             for replicas in [1, 2, 3, 5] {
                 let flags =
                     format!("--nodes {nodes} --replicas {replicas} --write {level} --capacity 500");
-                let session = Session::run(seed, &flags, "clients 60 --mix 0/100; advance 2s");
+                let session =
+                    Session::run(seed, &flags, "clients 60 --mix 0/100 --for 1s; advance 2s");
                 assert_near(session.goodput(), f64::from(500 * nodes / replicas), 25.0);
             }
         }

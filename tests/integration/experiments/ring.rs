@@ -53,9 +53,12 @@ fn join_moves_a_fair_share() {
 fn join_reports_what_the_new_node_holds() {
     for seed in SEEDS {
         for nodes in [3, 5] {
-            for disturbance in
-                ["clients 20", "clients 20 --mix 0/100", "pause node3", "partition node3"]
-            {
+            for disturbance in [
+                "clients 20 --for 1s",
+                "clients 20 --mix 0/100 --for 1s",
+                "pause node3",
+                "partition node3",
+            ] {
                 let commands = format!("fill 300; {disturbance}; addnode new{seed}; stats");
                 let session = Session::run(seed, &format!("--nodes {nodes}"), &commands);
 

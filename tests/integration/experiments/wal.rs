@@ -24,7 +24,8 @@ fn write_and_lose_power(seed: u64, nodes: u32, policy: &str) -> (f64, f64) {
     let kills: String = (1..=nodes).map(|node| format!("kill node{node} --power-loss; ")).collect();
     let restarts: String = (1..=nodes).map(|node| format!("restart node{node}; ")).collect();
     let commands = format!(
-        "fill 200; {kills}{restarts}advance 5s; stats; clients --rate 200 --mix 0/100; advance 2s"
+        "fill 200; {kills}{restarts}advance 5s; stats; \
+         clients --rate 200 --mix 0/100 --for 1s; advance 2s"
     );
     let session = Session::run(seed, &format!("--nodes {nodes} --sync {policy}"), &commands);
     (session.total("p50_us"), number(&session.last("stats")["keys"]))

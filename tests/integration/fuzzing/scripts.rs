@@ -205,6 +205,7 @@ pub const FORMS: &[&str] = &[
     "advance WAIT", "advance WAIT", "step COUNT", "step", "back", "back COUNT", "redo",
     "redo COUNT", "reset --yes", "goto WAIT", "clients CLIENTS --for WAIT",
     "clients CLIENTS --for WAIT --mix 9/1 --consistency LEVEL", "consistency LEVEL", "clients stop",
+    "clients --rate 5 --keys 20",
     "config", "config cache-entries 2", "config sync always", "config sync never",
     "config capacity 500", "config capacity off", "config queue 5", "config timeout 300ms",
     "config hedge 1ms", "config vnodes 4", "config nodes 4", "config zones 2", "config replicas 2",

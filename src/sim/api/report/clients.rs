@@ -20,7 +20,7 @@ pub struct ClientsOptions {
     pub ycsb: Option<Ycsb>,
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// The period during which new requests start.
+    /// The period during which new requests start; [`Duration::MAX`] for no limit.
     pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
@@ -82,14 +82,14 @@ named_enum! {
 }
 
 impl ClientsOptions {
-    /// Returns the defaults of `clients`: half reads on 1,000 keys for a second, without retries.
+    /// Returns the defaults of `clients`: half reads on 1,000 keys, without retries or an end.
     pub fn new(load: Load) -> ClientsOptions {
         ClientsOptions {
             load,
             reads: 0.5,
             ycsb: None,
             level: None,
-            duration: Duration::SECOND,
+            duration: Duration::MAX,
             keys: 1_000,
             zipf: 0.0,
             value_size: 0,
@@ -111,16 +111,18 @@ impl ClientsOptions {
             Ycsb::B | Ycsb::D => 0.95,
             Ycsb::C => 1.0,
         };
-        let defaults = ClientsOptions::new(load);
-        let duration = if ycsb == Ycsb::Load { Duration::MAX } else { defaults.duration };
         ClientsOptions {
             reads,
             ycsb: Some(ycsb),
-            duration,
             zipf: 0.99,
             value_size: 1_000,
-            ..defaults
+            ..ClientsOptions::new(load)
         }
+    }
+
+    /// Returns true if the clients run until they are stopped.
+    pub fn is_endless(&self) -> bool {
+        self.duration == Duration::MAX && self.ycsb != Some(Ycsb::Load)
     }
 }
 
@@ -131,7 +133,7 @@ pub struct ClientsReport {
     #[serde(skip)]
     pub options: ClientsOptions,
     /// The metrics for `put` (`get+put` under [`Ycsb::F`]), `incr` (only with probes) and `get`.
-    /// Under [`Load::Rate`] only successes have a latency.
+    /// Only successes have a latency, which is measured at the client.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
@@ -141,6 +143,9 @@ pub struct ClientsReport {
     /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
+    /// The requests that the nodes' queues dropped, if simulated nodes have a capacity.
+    #[serde(flatten)]
+    pub drops: Option<QueueDrops>,
     /// The number of keys, if the clients read all keys of the cluster and not only their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub existing_keys: Option<u64>,
@@ -188,6 +193,54 @@ impl ClientsReport {
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
+}
+
+/// The missing keys that simulated clients wrote before they started.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Preload {
+    /// Their number.
+    pub keys: u64,
+    /// The time that writing them took.
+    #[serde(rename = "virtual_us")]
+    pub took: Duration,
+}
+
+/// What the clients saw during a part of their run, such as one `advance`.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct ClientsSample {
+    /// The time during which they began requests. It is not zero.
+    #[serde(rename = "ran_us")]
+    pub ran: Duration,
+    /// The requests that succeeded.
+    pub successes: u64,
+    /// The number of `successes` that came after that time.
+    pub late_successes: u64,
+    /// The requests that ended with an error: the failed and the indeterminate ones.
+    pub failures: u64,
+    /// The median latency of the successes, if there were any.
+    #[serde(rename = "p50_us")]
+    pub p50: Option<Duration>,
+    /// Their 99th percentile.
+    #[serde(rename = "p99_us")]
+    pub p99: Option<Duration>,
+}
+
+impl ClientsSample {
+    /// Returns the successes per second. Late ones do not count, or queues that drain at the end
+    /// would push goodput above capacity.
+    pub fn goodput(&self) -> f64 {
+        per_second(self.successes - self.late_successes, self.ran)
+    }
+}
+
+/// The requests to replicas that queues dropped. Coordinators resend them, so a drop need not fail
+/// the client's request.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct QueueDrops {
+    /// The requests that found a queue full.
+    pub overflowed: u64,
+    /// The requests that were too old when their turn came.
+    pub shed: u64,
 }
 
 /// The clients' reads that returned a value, by its source.
@@ -244,8 +297,7 @@ pub struct LoadInterval {
 impl LoadInterval {
     /// Turns one of its counts into a rate per second.
     pub fn per_second(&self, count: u64) -> f64 {
-        count as f64 * Duration::SECOND.as_micros() as f64
-            / (self.to - self.from).as_micros().max(1) as f64
+        per_second(count, self.to - self.from)
     }
 
     /// Returns the successes per second.
@@ -259,12 +311,17 @@ impl LoadInterval {
     }
 }
 
+fn per_second(count: u64, duration: Duration) -> f64 {
+    count as f64 * Duration::SECOND.as_micros() as f64 / duration.as_micros().max(1) as f64
+}
+
 /// The work of a simulated node during an interval.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeUtilisation {
     /// Its name.
     pub node: String,
-    /// The fraction of the time that the node was busy, from 0 to 1.
+    /// The fraction of the time that the node was busy, from 0 to 1. For a node that joined during
+    /// the interval, only the time since then counts.
     pub utilisation: f64,
     /// The number of requests in its queue at the end.
     pub queue: u64,

@@ -10,7 +10,7 @@ fn success() -> OpReport {
 }
 
 fn open_loop() -> ClientsOptions {
-    ClientsOptions::new(Load::Rate(1_000))
+    ClientsOptions { duration: Duration::SECOND, ..ClientsOptions::new(Load::Rate(1_000)) }
 }
 
 /// Plays requests that all succeed. Returns the attempts of each: the number of the key, and the

@@ -4,7 +4,9 @@
 use kvsim_core::types::{Duration, Time};
 
 use crate::api::OperationKind;
-use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
+use crate::api::report::{
+    ClientsSample, FaultSpan, LoadInterval, NodeUtilisation, OperationMetrics,
+};
 use crate::api::stats::{OpStats, OpStatus};
 
 /// The intervals of a run.
@@ -23,6 +25,15 @@ pub(super) struct Timeline {
     successes: OpStats,
     /// The same for all ended intervals together.
     earlier_successes: OpStats,
+    sample: OpenSample,
+}
+
+/// The requests that have ended since the last [sample](Timeline::take_sample) was taken.
+#[derive(Debug, Default)]
+struct OpenSample {
+    from: Duration,
+    requests: OpStats,
+    late_successes: u64,
 }
 
 impl Timeline {
@@ -35,6 +46,7 @@ impl Timeline {
             current: LoadInterval::default(),
             successes: OpStats::default(),
             earlier_successes: OpStats::default(),
+            sample: OpenSample::default(),
         }
     }
 
@@ -55,9 +67,37 @@ impl Timeline {
         if status == OpStatus::Ok {
             self.current.successes += 1;
             self.successes.ended(status, Some(latency));
+            self.sample.requests.ended(status, Some(latency));
+            if self.interval_end().is_none() {
+                self.sample.late_successes += 1;
+            }
         } else {
             self.current.failures += 1;
+            self.sample.requests.ended(status, None);
         }
+    }
+
+    /// Returns what has happened since the previous call, or `None` if the last interval had ended
+    /// by then.
+    pub fn take_sample(&mut self, now: Duration) -> Option<ClientsSample> {
+        let next = OpenSample { from: now, ..OpenSample::default() };
+        let OpenSample { from, requests, late_successes } =
+            std::mem::replace(&mut self.sample, next);
+        let to = now.min(self.duration);
+        if to <= from {
+            return None;
+        }
+
+        let metrics = requests.report(OperationKind::Any);
+        let (p50, p99) = percentiles(&metrics);
+        Some(ClientsSample {
+            ran: to - from,
+            successes: metrics.ok,
+            late_successes,
+            failures: metrics.failed + metrics.indeterminate,
+            p50,
+            p99,
+        })
     }
 
     /// Ends the last interval no later than `end`.
@@ -108,11 +148,13 @@ impl Timeline {
 }
 
 fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
-    let metrics = successes.report(OperationKind::Any);
-    if metrics.ok == 0 {
-        return LoadInterval { p50: None, p99: None, ..interval };
-    }
-    LoadInterval { p50: Some(metrics.p50), p99: Some(metrics.p99), ..interval }
+    let (p50, p99) = percentiles(&successes.report(OperationKind::Any));
+    LoadInterval { p50, p99, ..interval }
+}
+
+/// Returns the p50 and the p99 of the successes, if there are any.
+fn percentiles(metrics: &OperationMetrics) -> (Option<Duration>, Option<Duration>) {
+    if metrics.ok == 0 { (None, None) } else { (Some(metrics.p50), Some(metrics.p99)) }
 }
 
 /// The faults during a run.

@@ -18,6 +18,9 @@ use crate::world::observation::ChangeOrigin;
 /// The longest wait for a change: enough virtual time to copy any amount of data that fits into
 /// memory.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The longest wait for a change that makes no progress while clients overload a node. It may make
+/// none for as long as they run.
+const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
 pub(in crate::cluster) const LEADER_TIMEOUT: Duration = ELECTION_BOUND.times(2);
 
@@ -31,6 +34,9 @@ pub(in crate::cluster) struct WaitTimer {
     pub(in crate::cluster) since: Time,
     /// The last time at which a leader was running a change.
     last_led: Time,
+    /// The highest percent done of that change, and the time at which it first got that far.
+    percent: u8,
+    last_progress: Time,
     /// The start of the current wait for a leader, while a job is queued.
     leaderless_since: Option<Time>,
     /// The earliest time at which to ask a node again.
@@ -39,7 +45,14 @@ pub(in crate::cluster) struct WaitTimer {
 
 impl WaitTimer {
     pub(in crate::cluster) fn new(now: Time) -> WaitTimer {
-        WaitTimer { since: now, last_led: now, leaderless_since: None, retry_at: now }
+        WaitTimer {
+            since: now,
+            last_led: now,
+            percent: 0,
+            last_progress: now,
+            leaderless_since: None,
+            retry_at: now,
+        }
     }
 
     /// Returns true if it is time to ask a node again, and then begins the next retry interval.
@@ -136,7 +149,7 @@ pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
 }
 
 /// Waits for the leader's work, until the caller finds that it `is_over`. Fails if the change is
-/// blocked, has no leader or takes too long, or if the user interrupts.
+/// blocked, has no leader, is held up by an overload or takes too long, or if the user interrupts.
 ///
 /// After an error the change stays in progress. An interrupt does not end the wait for a clear
 /// (`clear --data`), which is short.
@@ -155,7 +168,8 @@ pub(in crate::cluster) fn poll_change(
 
     // The wait for a leader counts from the last time that one ran a change.
     // Otherwise a long change would time out as soon as it lost its leader.
-    let is_led = world.ready_leader().is_some() && cluster.changes.progress(world).is_some();
+    let progress = cluster.changes.progress(world);
+    let is_led = world.ready_leader().is_some() && progress.is_some();
     if is_led {
         timer.last_led = world.now;
     } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty()
@@ -163,11 +177,20 @@ pub(in crate::cluster) fn poll_change(
         return Poll::Ready(Err(cluster.changes.no_leader(world)));
     }
 
+    let percent = progress.map_or(0, |(_, percent)| percent);
+    // The percentage can fall again, when a step times out and is repeated.
+    if percent > timer.percent {
+        timer.percent = percent;
+        timer.last_progress = world.now;
+    }
+    let is_held_up = world.now.since(timer.last_progress) > OVERLOAD_TIMEOUT
+        && cluster.workload.is_running()
+        && world.hosts.ids().any(|node| world.was_overloaded(*node, timer.last_progress));
+
     let is_clear = cluster.changes.running_origin().is_some_and(ChangeOrigin::is_clear);
-    if world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
-        return Poll::Ready(Err(Error::ChangeUnfinished {
-            percent: cluster.changes.percent(world),
-        }));
+    let is_interrupted = cluster.is_interrupted() && !is_clear;
+    if is_interrupted || is_held_up || world.now.since(timer.since) > CHANGE_TIMEOUT {
+        return Poll::Ready(Err(Error::ChangeUnfinished { percent }));
     }
     Poll::Pending
 }
