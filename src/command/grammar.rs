@@ -28,7 +28,7 @@ pub use table::SPECS;
 
 use kvsim_core::ring::Zone;
 use kvsim_core::types::{Duration, Version, named_enum};
-use kvsim_sim::api::{HealScope, KillStage, Ycsb};
+use kvsim_sim::api::{HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
 use super::topics::{self, TOPICS, Topic};
@@ -215,7 +215,7 @@ impl ArgKind {
             Self::Setting => Some(settings::find(&text.to_ascii_lowercase())?.name.to_owned()),
             Self::FileFormat => find_keyword(text, &FileFormat::NAMES),
             Self::Delimiter => find_keyword(text, &Delimiter::NAMES),
-            Self::Workload => find_keyword(text, &Ycsb::NAMES),
+            Self::Workload => find_keyword(text, &Preset::NAMES),
             Self::Scope => find_keyword(text, &HealScope::NAMES),
             Self::Stage => find_keyword(text, &KillStage::NAMES),
             Self::EventKind => find_keyword(text, &EventKind::NAMES),

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
+use kvsim_sim::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Preset};
 
 use super::adapter::{Access, Endpoint, Request, error, full, locked};
 
@@ -77,9 +77,9 @@ impl Demand {
 
     pub(super) fn for_clients(options: &ClientsOptions, clients: usize) -> Demand {
         let (clients, value_size) = (clients as u64, options.value_size as u64);
-        let keys = match options.ycsb {
+        let keys = match options.preset {
             // A load without a time limit writes every key.
-            Some(Ycsb::Load) if options.duration == Duration::MAX => options.keys,
+            Some(Preset::YcsbLoad) if options.duration == Duration::MAX => options.keys,
             // Any other workload may end after its first write.
             _ if options.reads < 1.0 => 1,
             _ => 0,

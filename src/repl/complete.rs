@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{self, Path};
 
 use kvsim_core::types::{Key, Level};
-use kvsim_sim::api::{DiskFault, HealScope, KillStage, Ycsb};
+use kvsim_sim::api::{DiskFault, HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
 use crate::command::grammar::{self, ArgKind, FileFormat, SPECS, Spec};
@@ -256,7 +256,7 @@ impl CursorWord<'_> {
             ArgKind::EventKind => to_strings(EventKind::NAMES),
             ArgKind::Stage => to_strings(KillStage::NAMES),
             ArgKind::FileFormat => to_strings(FileFormat::NAMES),
-            ArgKind::Workload => to_strings(Ycsb::NAMES),
+            ArgKind::Workload => to_strings(Preset::NAMES),
             ArgKind::DiskState => to_strings(DiskFault::NAMES.into_iter().chain(["ok"])),
             _ => Vec::new(),
         }

@@ -3,7 +3,7 @@
 
 use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
 use kvsim_sim::api::balance::BalanceOptions;
-use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Ycsb};
+use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Preset};
 
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
@@ -127,10 +127,10 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
             return Err(args.bad_flag("--rate", "cannot be used with a number of clients"));
         }
     };
-    let ycsb = args.flag("--workload", Ycsb::from_name);
+    let preset = args.flag("--workload", Preset::from_name);
 
     // Reject flags that conflict, or that would have no effect.
-    if ycsb.is_some()
+    if preset.is_some()
         && let Some(flag) = args.first_given(&["--mix", "--zipf"])
     {
         return Err(args.bad_flag(flag, "cannot be used with `--workload`"));
@@ -145,15 +145,15 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
         if args.has("--every") {
             return Err(args.bad_flag("--every", "needs `--for`"));
         }
-        if ycsb == Some(Ycsb::D) {
+        if preset == Some(Preset::YcsbD) {
             return Err(
                 args.bad_flag("--workload ycsb-d", "keeps adding keys, so it needs `--for`")
             );
         }
     }
 
-    let defaults = match ycsb {
-        Some(ycsb) => ClientsOptions::from_ycsb(load, ycsb),
+    let defaults = match preset {
+        Some(preset) => ClientsOptions::from_preset(load, preset),
         None => ClientsOptions::new(load),
     };
     let size =

@@ -8,7 +8,7 @@ use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
     CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, Load, LoadInterval,
-    MAX_RATE, NodeUtilisation, OperationMetrics, Preload, QueueDrops, Stall, Ycsb,
+    MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset, QueueDrops, Stall,
 };
 
 use super::metrics::by_kind;
@@ -24,7 +24,7 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(rate) => format!("{} per second", counted(rate as u64, "request")),
     };
-    let mut mix = match options.ycsb {
+    let mut mix = match options.preset {
         Some(workload) => workload.name().to_owned(),
         None if options.reads == 0.0 => "writes only".to_owned(),
         None if options.reads == 1.0 => "reads only".to_owned(),
@@ -181,7 +181,7 @@ fn keys_read(out: &mut TextWriter, report: &ClientsReport) {
 
     let keys = match report.existing_keys {
         Some(keys) => format!("the cluster's {}", counted(keys, "key")),
-        None if report.options.ycsb == Some(Ycsb::D) => "the latest keys".to_owned(),
+        None if report.options.preset == Some(Preset::YcsbD) => "the latest keys".to_owned(),
         None => format!("the clients' {}", counted(report.options.keys, "key")),
     };
     out.line(&format!("Reads of {keys} had a cache hit rate of {}.", share(hits, hits + misses)));
@@ -201,7 +201,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     } else if has_empty_reads && value_size > 0 && report.stopped_by.is_none() {
         let load = format!(
             "clients 8 --workload {} --keys {keys} --value-size {value_size}",
-            Ycsb::Load.name()
+            Preset::YcsbLoad.name()
         );
         out.line(&format!(
             "{} of the reads found no value. To write all keys first, run `{load}`.",

@@ -23,8 +23,8 @@ use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault,
     FaultReport, MessageEnd, MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic,
-    Preload, ReadReport, RepairReport, RingChangeReport, RingPlan, StatsReport, StatusReport,
-    TracedMessage, TracedPhase, WriteReport, Ycsb,
+    Preload, Preset, ReadReport, RepairReport, RingChangeReport, RingPlan, StatsReport,
+    StatusReport, TracedMessage, TracedPhase, WriteReport,
 };
 use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
@@ -632,7 +632,7 @@ fn setting_change(SettingChange { old, new, effects }: &SettingChange) -> Value 
 
 /// Describes the load that `clients` generates.
 fn clients_load(options: &ClientsOptions) -> Value {
-    merge([derived(options.load), optional("workload", options.ycsb.map(Ycsb::name))])
+    merge([derived(options.load), optional("workload", options.preset.map(Preset::name))])
 }
 
 fn metrics(report: &MetricsReport) -> Value {

@@ -180,7 +180,7 @@ impl Servers for EngineCluster {
         // Probes are writes whose loss no later write can hide. They use extra keys, which neither
         // a guest nor a YCSB workload may do.
         let has_writes = options.reads < 1.0;
-        options.has_probes = has_writes && !self.is_guest() && options.ycsb.is_none();
+        options.has_probes = has_writes && !self.is_guest() && options.preset.is_none();
         let max_requests = u64::MAX;
         let plan = self.plan(options, Arc::clone(&self.history), "", max_requests)?;
         self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);

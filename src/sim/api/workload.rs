@@ -38,7 +38,7 @@ use self::timeline::Timeline;
 use super::Error;
 use super::report::{
     ClientsOptions, ClientsReport, ClientsSample, Load, LoadInterval, MAX_RATE, NodeUtilisation,
-    OpReport, Stall, Ycsb,
+    OpReport, Preset, Stall,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -83,7 +83,7 @@ pub struct WorkloadRequest {
     pub(crate) key: u64,
     is_write: bool,
     probe: Option<Probe>,
-    /// True while its next attempt is a get. Under [`Ycsb::F`] a write is a read-modify-write, so
+    /// True while its next attempt is a get. Under [`Preset::YcsbF`] a write is a read-modify-write, so
     /// it begins with a get.
     reads_next: bool,
     arrived: Duration,
@@ -214,7 +214,8 @@ impl Workload {
         self.timeline.on_arrival(arrived);
         let drawn_key = self.keys.existing(rng);
         let is_write = rng.unit() >= self.options.reads;
-        let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
+        let is_insert =
+            is_write && matches!(self.options.preset, Some(Preset::YcsbLoad | Preset::YcsbD));
         let key = if is_insert {
             self.keys.next_new()
         } else if is_write {
@@ -223,7 +224,7 @@ impl Workload {
             drawn_key
         };
 
-        let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
+        let reads_next = !is_write || self.options.preset == Some(Preset::YcsbF);
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
         WorkloadRequest {
             key,
@@ -379,7 +380,7 @@ impl Workload {
             (self.timeline.total(), self.timeline.late_successes())
         };
 
-        let write_kind = if self.options.ycsb == Some(Ycsb::F) {
+        let write_kind = if self.options.preset == Some(Preset::YcsbF) {
             OperationKind::GetAndPut
         } else {
             OperationKind::Put

@@ -7,7 +7,7 @@ use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Ycsb,
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Preset,
 };
 use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
@@ -335,7 +335,7 @@ fn join_needs_its_bytes_over_the_bandwidth() {
         &mut cluster,
         ClientsOptions {
             value_size: 5_000,
-            ..ClientsOptions::from_ycsb(Load::Clients(4), Ycsb::Load)
+            ..ClientsOptions::from_preset(Load::Clients(4), Preset::YcsbLoad)
         },
     );
     let before = cluster.now();
@@ -356,7 +356,7 @@ fn forced_removal_uses_all_donors_at_once() {
         &mut cluster,
         ClientsOptions {
             value_size: 10_000,
-            ..ClientsOptions::from_ycsb(Load::Clients(8), Ycsb::Load)
+            ..ClientsOptions::from_preset(Load::Clients(8), Preset::YcsbLoad)
         },
     );
     cluster.kill("node20").unwrap();
@@ -375,9 +375,12 @@ fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(
         &mut cluster,
-        ClientsOptions { keys: 10_000, ..ClientsOptions::from_ycsb(Load::Clients(8), Ycsb::Load) },
+        ClientsOptions {
+            keys: 10_000,
+            ..ClientsOptions::from_preset(Load::Clients(8), Preset::YcsbLoad)
+        },
     );
-    let load = ClientsOptions::from_ycsb(Load::Rate(690), Ycsb::B);
+    let load = ClientsOptions::from_preset(Load::Rate(690), Preset::YcsbB);
     cluster.start_clients(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();

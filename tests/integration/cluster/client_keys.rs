@@ -2,7 +2,7 @@
 
 use kvsim::{Cluster, Level};
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{ClientsOptions, ClientsReport, Load, Ycsb};
+use kvsim_sim::api::{ClientsOptions, ClientsReport, Load, Preset};
 use kvsim_sim::cluster::{Capacity, ClusterConfig};
 
 use super::workload::assert_sound;
@@ -65,7 +65,7 @@ fn only_readers_preload_missing_keys() {
         keys: 30,
         value_size: 0,
         duration: DURATION,
-        ..ClientsOptions::from_ycsb(LOAD, Ycsb::C)
+        ..ClientsOptions::from_preset(LOAD, Preset::YcsbC)
     };
     for (options, preloaded) in [(on_keys(20, 0.9), 20), (ycsb, 10), (on_keys(99, 0.0), 0)] {
         let report = run(&mut cluster, options);
@@ -146,14 +146,14 @@ fn preload_ends_after_one_timeout() {
 fn load_beyond_memory_is_refused() {
     let mut cluster = cluster_of(3, small(1));
     let ycsb_load =
-        ClientsOptions { keys: 1_000_000, ..ClientsOptions::from_ycsb(LOAD, Ycsb::Load) };
+        ClientsOptions { keys: 1_000_000, ..ClientsOptions::from_preset(LOAD, Preset::YcsbLoad) };
     let large_values = ClientsOptions { value_size: 1_000_000, ..mix(0.5) };
     let overwrites = ClientsOptions { value_size: 1_000_000, ..on_keys(30, 0.0) };
     let in_flight = ClientsOptions { load: Load::Clients(1_000), keys: 1, ..overwrites };
     let ycsb_d = ClientsOptions {
         keys: 10,
         duration: Duration::from_secs(60),
-        ..ClientsOptions::from_ycsb(LOAD, Ycsb::D)
+        ..ClientsOptions::from_preset(LOAD, Preset::YcsbD)
     };
     let inserts = ClientsOptions { value_size: 1_000_000, ..ycsb_d };
     let many_keys = on_keys(1_000_000_000, 0.5);

@@ -17,7 +17,7 @@ pub struct ClientsOptions {
     /// The share of requests that are reads, from 0 to 1.
     pub reads: f64,
     /// The YCSB workload, which determines the key distribution and the kind of writes.
-    pub ycsb: Option<Ycsb>,
+    pub preset: Option<Preset>,
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
     /// The period during which new requests start; [`Duration::MAX`] for no limit.
@@ -64,20 +64,20 @@ named_enum! {
     /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB",
     /// 2010). Workload E is missing, because it scans ranges of keys.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Ycsb {
+    pub enum Preset {
         /// Writes each key once, and ends.
-        Load = "ycsb-load",
+        YcsbLoad = "ycsb-load",
         /// Half reads, half updates.
-        A = "ycsb-a",
+        YcsbA = "ycsb-a",
         /// 95 % reads, 5 % updates.
-        B = "ycsb-b",
+        YcsbB = "ycsb-b",
         /// Only reads.
-        C = "ycsb-c",
+        YcsbC = "ycsb-c",
         /// 95 % reads, mostly of the latest keys; 5 % inserts.
-        D = "ycsb-d",
+        YcsbD = "ycsb-d",
         /// Half reads; half a read and then an update of the same key, which together are not
         /// atomic.
-        F = "ycsb-f",
+        YcsbF = "ycsb-f",
     }
 }
 
@@ -87,7 +87,7 @@ impl ClientsOptions {
         ClientsOptions {
             load,
             reads: 0.5,
-            ycsb: None,
+            preset: None,
             level: None,
             duration: Duration::MAX,
             keys: 1_000,
@@ -104,16 +104,16 @@ impl ClientsOptions {
 
     /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one
     /// value here.
-    pub fn from_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
-        let reads = match ycsb {
-            Ycsb::Load => 0.0,
-            Ycsb::A | Ycsb::F => 0.5,
-            Ycsb::B | Ycsb::D => 0.95,
-            Ycsb::C => 1.0,
+    pub fn from_preset(load: Load, preset: Preset) -> ClientsOptions {
+        let reads = match preset {
+            Preset::YcsbLoad => 0.0,
+            Preset::YcsbA | Preset::YcsbF => 0.5,
+            Preset::YcsbB | Preset::YcsbD => 0.95,
+            Preset::YcsbC => 1.0,
         };
         ClientsOptions {
             reads,
-            ycsb: Some(ycsb),
+            preset: Some(preset),
             zipf: 0.99,
             value_size: 1_000,
             ..ClientsOptions::new(load)
@@ -122,7 +122,7 @@ impl ClientsOptions {
 
     /// Returns true if the clients run until they are stopped.
     pub fn is_endless(&self) -> bool {
-        self.duration == Duration::MAX && self.ycsb != Some(Ycsb::Load)
+        self.duration == Duration::MAX && self.preset != Some(Preset::YcsbLoad)
     }
 }
 
@@ -132,7 +132,7 @@ pub struct ClientsReport {
     /// Their workload.
     #[serde(skip)]
     pub options: ClientsOptions,
-    /// The metrics for `put` (`get+put` under [`Ycsb::F`]), `incr` (only with probes) and `get`.
+    /// The metrics for `put` (`get+put` under [`Preset::YcsbF`]), `incr` (only with probes) and `get`.
     /// Only successes have a latency, which is measured at the client.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.

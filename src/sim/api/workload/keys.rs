@@ -4,13 +4,13 @@
 use kvsim_core::types::rng::Rng;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::api::report::{ClientsOptions, Ycsb};
+use crate::api::report::{ClientsOptions, Preset};
 
 /// The keys of one run.
 #[derive(Debug)]
 pub(super) struct KeyChooser {
     /// The YCSB workload to imitate, if any.
-    ycsb: Option<Ycsb>,
+    preset: Option<Preset>,
     /// The exponent of the Zipf distribution. With 0, all keys are equally popular.
     zipf: f64,
     /// The number of writable keys. It grows when an insert is acknowledged.
@@ -23,13 +23,13 @@ pub(super) struct KeyChooser {
 
 impl KeyChooser {
     pub fn new(options: &ClientsOptions) -> KeyChooser {
-        let ClientsOptions { ycsb, zipf, keys: count, .. } = *options;
+        let ClientsOptions { preset, zipf, keys: count, .. } = *options;
         KeyChooser {
-            ycsb,
+            preset,
             zipf,
             count,
             read_only: 0,
-            next_new: if ycsb == Some(Ycsb::Load) { 0 } else { count },
+            next_new: if preset == Some(Preset::YcsbLoad) { 0 } else { count },
         }
     }
 
@@ -45,11 +45,11 @@ impl KeyChooser {
 
     /// Draws one of the first `count` keys.
     fn draw(&self, count: u64, rng: &mut Rng) -> u64 {
-        match self.ycsb {
+        match self.preset {
             None if self.zipf == 0.0 => rng.below(count),
             None => zipf_rank(count, self.zipf, rng) - 1,
             // Workload D prefers the latest keys.
-            Some(Ycsb::D) => count - zipf_rank(count, self.zipf, rng),
+            Some(Preset::YcsbD) => count - zipf_rank(count, self.zipf, rng),
             // YCSB draws from a fixed number of ranks, and hashes the rank to a key. So however
             // many keys there are, the hottest gets at least the share of rank 1, which is 3.8 %.
             Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % count,
@@ -68,9 +68,9 @@ impl KeyChooser {
         self.count = self.count.max(key + 1);
     }
 
-    /// Returns true once [`Ycsb::Load`] has issued its last key.
+    /// Returns true once [`Preset::YcsbLoad`] has issued its last key.
     pub fn is_loaded(&self) -> bool {
-        self.ycsb == Some(Ycsb::Load) && self.next_new >= self.count
+        self.preset == Some(Preset::YcsbLoad) && self.next_new >= self.count
     }
 }
 

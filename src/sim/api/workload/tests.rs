@@ -70,7 +70,10 @@ fn zipf_matches_its_definition() {
 #[test]
 fn ycsb_has_its_hottest_keys() {
     let played = play(
-        ClientsOptions { keys: 1_000_000, ..ClientsOptions::from_ycsb(Load::Rate(1), Ycsb::C) },
+        ClientsOptions {
+            keys: 1_000_000,
+            ..ClientsOptions::from_preset(Load::Rate(1), Preset::YcsbC)
+        },
         DRAWS,
     );
     let mut shares: Vec<f64> =
@@ -87,11 +90,14 @@ fn ycsb_has_its_hottest_keys() {
 #[test]
 fn ycsb_mixes_match_its_files() {
     let in_paper = [
-        (Ycsb::A, "readproportion=0.5 updateproportion=0.5 requestdistribution=zipfian"),
-        (Ycsb::B, "readproportion=0.95 updateproportion=0.05 requestdistribution=zipfian"),
-        (Ycsb::C, "readproportion=1 requestdistribution=zipfian"),
-        (Ycsb::D, "readproportion=0.95 insertproportion=0.05 requestdistribution=latest"),
-        (Ycsb::F, "readproportion=0.5 readmodifywriteproportion=0.5 requestdistribution=zipfian"),
+        (Preset::YcsbA, "readproportion=0.5 updateproportion=0.5 requestdistribution=zipfian"),
+        (Preset::YcsbB, "readproportion=0.95 updateproportion=0.05 requestdistribution=zipfian"),
+        (Preset::YcsbC, "readproportion=1 requestdistribution=zipfian"),
+        (Preset::YcsbD, "readproportion=0.95 insertproportion=0.05 requestdistribution=latest"),
+        (
+            Preset::YcsbF,
+            "readproportion=0.5 readmodifywriteproportion=0.5 requestdistribution=zipfian",
+        ),
     ];
 
     for (ycsb, mix) in in_paper {
@@ -108,7 +114,7 @@ fn ycsb_mixes_match_its_files() {
             text.lines().filter_map(|line| line.trim().split_once('=')).collect();
         let number = |name| properties.get(name).map_or(0.0, |text| text.parse::<f64>().unwrap());
 
-        let options = ClientsOptions::from_ycsb(Load::Rate(1), ycsb);
+        let options = ClientsOptions::from_preset(Load::Rate(1), ycsb);
         assert_eq!(options.keys as f64, number("recordcount"));
         let size = Some((number("fieldcount") * number("fieldlength")) as usize);
         let mut newest = options.keys - 1;
@@ -145,7 +151,7 @@ fn ycsb_mixes_match_its_files() {
 
 #[test]
 fn ycsb_load_writes_each_key_once() {
-    let played = play(ClientsOptions::from_ycsb(Load::Clients(1), Ycsb::Load), DRAWS);
+    let played = play(ClientsOptions::from_preset(Load::Clients(1), Preset::YcsbLoad), DRAWS);
     assert_eq!(played, (0..1_000).map(|key| vec![(key, Some(1_000))]).collect::<Vec<_>>());
 }
 

@@ -41,7 +41,7 @@ impl KeySet {
         let position =
             |key: &str| existing.binary_search_by(|other| other.as_slice().cmp(key.as_bytes()));
         let has_all_own = || (0..options.keys).all(|number| position(&client_key(number)).is_ok());
-        let reads_others = !options.limits_keys && options.ycsb.is_none() && !existing.is_empty();
+        let reads_others = !options.limits_keys && options.preset.is_none() && !existing.is_empty();
 
         let own_count = if reads_others && !has_all_own() {
             // Scale the own keys by the share of writes. Otherwise a run that mostly reads would

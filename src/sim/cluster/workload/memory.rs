@@ -3,7 +3,7 @@
 
 use kvsim_core::types::Duration;
 
-use crate::api::{ClientsOptions, Error, Load, MAX_RATE, Ycsb};
+use crate::api::{ClientsOptions, Error, Load, MAX_RATE, Preset};
 use crate::world::World;
 
 /// Returns E401 if a run may need more than [`MAX_MEGABYTES`]. `own_keys` is the number of keys
@@ -29,13 +29,13 @@ fn peak_bytes(world: &World, options: &ClientsOptions, own_keys: f64) -> f64 {
     let preloaded = if has_reads { own_keys } else { 0.0 };
     let write_rate = max_rate(world, options) * (1.0 - options.reads);
     let mut writes = write_rate * seconds(options.duration);
-    if options.ycsb == Some(Ycsb::Load) {
+    if options.preset == Some(Preset::YcsbLoad) {
         writes = writes.min(own_keys);
     }
 
     let written = preloaded + writes;
     // Every write of workload D adds a key.
-    let keys = if options.ycsb == Some(Ycsb::D) { written } else { written.min(own_keys) };
+    let keys = if options.preset == Some(Preset::YcsbD) { written } else { written.min(own_keys) };
 
     // Count the values that a replica holds: in its WAL, in its cache, and in flight. Writes do not
     // wait for compaction, so they pile up in the WAL for the `lag` seconds until it has finished.
