@@ -169,7 +169,7 @@ named_enum! {
         /// The exponent of a Zipf distribution.
         Exponent = "a number from 0 to 5 (0.99)",
         /// A YCSB workload.
-        Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f \
+        Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f, counter, incr \
                     (workload E needs range scans)",
         /// `addnode` or `removenode`.
         RingChange = "a ring change (addnode, removenode)",

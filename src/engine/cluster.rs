@@ -658,6 +658,14 @@ impl EngineCluster {
         let write_level = if options.reads < 1.0 { options.level } else { None };
         self.check_request_levels(read_level, write_level)?;
 
+        if options.has_counters() {
+            let message = "only a simulated cluster counts lost updates";
+            return Err(error(
+                ErrorCode::Usage,
+                message,
+                "use `--workload ycsb-f`, which also reads and then writes",
+            ));
+        }
         // Real time passes while the prompt waits, so forgotten clients would go on writing.
         if options.is_endless() {
             let message = "clients on a real engine need `--for`";

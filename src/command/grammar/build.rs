@@ -135,6 +135,9 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     {
         return Err(args.bad_flag(flag, "cannot be used with `--workload`"));
     }
+    if matches!(preset, Some(Preset::Counter | Preset::Incr)) && args.has("--value-size") {
+        return Err(args.bad_flag("--value-size", "cannot be used with counters"));
+    }
     if !args.has("--retries")
         && let Some(flag) = args.first_given(&["--backoff", "--retry-budget"])
     {

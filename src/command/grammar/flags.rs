@@ -161,13 +161,14 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
     option(
         "--value-size",
         required("SIZE", ArgKind::Size),
-        "the size of a value (default: about 12 bytes, or 1000 with `--workload`)",
+        "the size of a value (default: about 12 bytes, or 1000 for YCSB)",
     ),
     option(
         "--workload",
         required("NAME", ArgKind::Workload),
         "a YCSB mix and key distribution (`ycsb-a`, b, c, d or f), or `ycsb-load` to write each \
-         key once",
+         key once. On a simulated cluster, `counter` reads one of 4 counters, adds one and writes \
+         it back, `incr` does so atomically, and both count lost updates",
     ),
     option(
         "--retries",

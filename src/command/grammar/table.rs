@@ -473,7 +473,8 @@ pub static SPECS: &[Spec] = &[
         .summary(
             "Checks the ring, the logs, the caches, the replicas and every acknowledged write. \
              Also counts the conflicts, lost writes and stale reads so far, which violate no \
-             invariant. On a real engine it always checks the history.",
+             invariant. It cannot see lost updates (`help update`). On a real engine it always \
+             checks the history.",
         )
         .build(|args| {
             let lists_all = args.has("--all");

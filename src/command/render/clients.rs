@@ -7,8 +7,8 @@
 use kvsim_core::types::prose::list;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::{
-    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, Load, LoadInterval,
-    MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset, QueueDrops, Stall,
+    CacheReads, ClientsOptions, ClientsReport, ClientsSample, FrequentError, Increments, Load,
+    LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics, Preload, Preset, QueueDrops, Stall,
 };
 
 use super::metrics::by_kind;
@@ -105,6 +105,9 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
         }
         _ => {}
     }
+    if let Some(increments) = report.increments {
+        lost_updates(out, increments);
+    }
     keys_read(out, report);
     caveats(out, report);
     rates(out, report);
@@ -165,6 +168,33 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 /// Describes the most frequent error of a run.
 pub(crate) fn frequent_error(FrequentError { error, count, .. }: &FrequentError) -> String {
     format!("Most frequent error ({}): {}", counted(*count, "request"), error.summary())
+}
+
+/// Compares the increments with the rise of the counters.
+fn lost_updates(out: &mut TextWriter, increments: Increments) {
+    let Increments { acknowledged, indeterminate, rise } = increments;
+    let Some(rise) = rise else {
+        return out.line(
+            "Lost updates are unknown, because a counter's newest value is on a node that is down.",
+        );
+    };
+    // Each indeterminate increment may have taken effect or not.
+    let range = |least: u64| match indeterminate {
+        0 => grouped(least),
+        _ => format!("{} to {}", grouped(least), grouped(least + indeterminate)),
+    };
+
+    let verdict = match acknowledged.saturating_sub(rise) {
+        0 if indeterminate == 0 => "No update was lost.".to_owned(),
+        0 => "No update is known to be lost.".to_owned(),
+        1 if indeterminate == 0 => "1 update was lost.".to_owned(),
+        lost => format!("{} updates were lost.", range(lost)),
+    };
+    out.line(&format!(
+        "{verdict} The counters rose by {}, and should have risen by {}.",
+        grouped(rise),
+        range(acknowledged)
+    ));
 }
 
 fn successful_reads(report: &ClientsReport) -> u64 {

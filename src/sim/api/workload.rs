@@ -12,6 +12,9 @@
 //! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every put attempt writes a
 //! unique value, so all keys but the counters qualify for the fast linearizability check.
 //!
+//! A workload [with counters](ClientsOptions::has_counters) gets new ones for each run. They start
+//! at 0, and no late write of an earlier run can change them.
+//!
 //! # Latency
 //! A request's latency is measured at the client, and includes all its attempts. Only a success has
 //! one.
@@ -30,15 +33,15 @@ mod timeline;
 pub use timeline::{FaultLog, FaultPeriod};
 
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value};
+use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value, parse_integer};
 
 use self::errors::ErrorTally;
 use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::Error;
 use super::report::{
-    ClientsOptions, ClientsReport, ClientsSample, Load, LoadInterval, MAX_RATE, NodeUtilisation,
-    OpReport, Preset, Stall,
+    ClientsOptions, ClientsReport, ClientsSample, Increments, Load, LoadInterval, MAX_RATE,
+    NodeUtilisation, OpReport, Preset, Stall,
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
@@ -68,6 +71,8 @@ pub struct Workload {
     increments: OpStats,
     /// In a closed loop, the requests that a client has waited for, with or without a response.
     waits: OpStats,
+    /// The number of write attempts that may or may not have taken effect.
+    indeterminate_attempts: u64,
     /// The number of reads that found no value.
     empty_reads: u64,
     /// The number of requests that could not be sent in time.
@@ -83,9 +88,11 @@ pub struct WorkloadRequest {
     pub(crate) key: u64,
     is_write: bool,
     probe: Option<Probe>,
-    /// True while its next attempt is a get. Under [`Preset::YcsbF`] a write is a read-modify-write, so
-    /// it begins with a get.
+    /// True while its next attempt is a get. Some workloads write by read-modify-write, which
+    /// begins with a get.
     reads_next: bool,
+    /// Under [`Preset::Counter`], the number that this get has returned.
+    counter: i64,
     arrived: Duration,
     retries: usize,
     /// True if one of its attempts may have had an effect.
@@ -150,7 +157,8 @@ impl Workload {
             }
         }
 
-        check("`--keys`", options.keys, 1, MAX_KEYS)?;
+        let max_keys = if options.has_counters() { MAX_COUNTERS } else { MAX_KEYS };
+        check("`--keys`", options.keys, 1, max_keys)?;
         check("`--retries`", options.retries as u64, 0, MAX_RETRIES)?;
 
         let backoff_ms = options.backoff.as_micros().div_ceil(1_000);
@@ -177,6 +185,7 @@ impl Workload {
             writes: OpStats::default(),
             increments: OpStats::default(),
             waits: OpStats::default(),
+            indeterminate_attempts: 0,
             empty_reads: 0,
             unsent: 0,
             errors: ErrorTally::default(),
@@ -224,13 +233,14 @@ impl Workload {
             drawn_key
         };
 
-        let reads_next = !is_write || self.options.preset == Some(Preset::YcsbF);
+        let reads_next = !is_write || self.write_kind() == OperationKind::GetAndPut;
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
         WorkloadRequest {
             key,
             is_write,
             probe,
             reads_next,
+            counter: 0,
             arrived,
             retries: 0,
             is_indeterminate: false,
@@ -241,9 +251,16 @@ impl Workload {
     /// Returns the key and the action of a request's next attempt.
     pub fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
         self.timeline.on_attempt();
-        let key = client_key(request.key);
+        let key = self.key_name(request.key);
         if request.reads_next {
             return (key, KeyAction::Get);
+        }
+        if self.options.preset == Some(Preset::Counter) {
+            let value = request.counter.saturating_add(1).to_string();
+            return (key, KeyAction::Put(value.as_bytes().into()));
+        }
+        if self.options.preset == Some(Preset::Incr) {
+            return (key, KeyAction::Change(KeyChange::Increment(1)));
         }
 
         self.writes_begun += 1;
@@ -261,6 +278,23 @@ impl Workload {
         }
     }
 
+    /// Returns the name of the clients' own key with this number.
+    pub(crate) fn key_name(&self, number: u64) -> String {
+        if self.options.has_counters() {
+            format!("{KEY_PREFIX}counter:{}.{number}", self.started.0)
+        } else {
+            client_key(number)
+        }
+    }
+
+    fn write_kind(&self) -> OperationKind {
+        match self.options.preset {
+            Some(Preset::YcsbF | Preset::Counter) => OperationKind::GetAndPut,
+            Some(Preset::Incr) => OperationKind::Increment,
+            _ => OperationKind::Put,
+        }
+    }
+
     /// Handles the reply to an attempt, received at `now`. If the request needs another attempt,
     /// returns it with the delay before that attempt.
     pub fn on_answer(
@@ -272,8 +306,12 @@ impl Workload {
     ) -> Option<(WorkloadRequest, Duration)> {
         let error = match answer {
             // The read of a read-modify-write has succeeded, so its write follows at once.
-            Ok(_) if request.is_write && request.reads_next => {
-                return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
+            Ok(report) if request.is_write && request.reads_next => {
+                if let OpReport::Read(read) = report {
+                    request.counter = read.value.as_deref().and_then(parse_integer).unwrap_or(0);
+                }
+                request.reads_next = false;
+                return Some((request, Duration::ZERO));
             }
             Ok(report) => {
                 self.on_success(&request, report, now);
@@ -284,6 +322,9 @@ impl Workload {
 
         let status = request.status_after(answer);
         request.is_indeterminate = status == OpStatus::Indeterminate;
+        if error.is_indeterminate() {
+            self.indeterminate_attempts += 1;
+        }
         request.was_unanswered |= error.is_unanswered();
         if request.retries < self.options.retries && !self.is_stopped && self.try_pay_for_retry() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
@@ -380,12 +421,14 @@ impl Workload {
             (self.timeline.total(), self.timeline.late_successes())
         };
 
-        let write_kind = if self.options.preset == Some(Preset::YcsbF) {
-            OperationKind::GetAndPut
-        } else {
-            OperationKind::Put
-        };
-        let mut operations = vec![self.writes.report(write_kind)];
+        let writes = self.writes.report(self.write_kind());
+        let increments = self.options.has_counters().then_some(Increments {
+            acknowledged: writes.ok,
+            indeterminate: self.indeterminate_attempts,
+            rise: None,
+        });
+
+        let mut operations = vec![writes];
         if self.options.has_probes {
             operations.push(self.increments.report(OperationKind::Increment));
         }
@@ -397,6 +440,7 @@ impl Workload {
             operations,
             stall,
             stale: None,
+            increments,
             write_backs: None,
             drops: None,
             existing_keys: None,
@@ -442,8 +486,10 @@ pub(crate) fn is_padded_to(value: &[u8], size: usize) -> bool {
 }
 
 const PADDING: u8 = b'.';
-/// The number of counters: increments sometimes overlap, but rarely contend.
+/// The number of counters for probes: increments sometimes overlap, but rarely contend.
 const COUNTERS: u64 = 8;
+/// The report reads each counter of a workload.
+const MAX_COUNTERS: usize = 10_000;
 /// More keys could not be written in a day.
 const MAX_KEYS: usize = 1_000_000_000;
 /// Bounds the memory used by the values of queued requests.

@@ -26,6 +26,7 @@
 //! coordinator replies. The total rate is capped at 100,000 requests per virtual second, so that a
 //! thousand clients run in roughly real time.
 
+mod counters;
 mod key_set;
 mod memory;
 
@@ -319,6 +320,9 @@ impl WorkloadState {
 
         let mut report = clients.workload.report(took);
         report.stale = Some(clients.stale_reads);
+        if let Some(increments) = &mut report.increments {
+            increments.rise = counters::sum(world, &observers.checkers.acks, &clients.workload);
+        }
         let (before, after) = (clients.queues_at_start, world.queue_counts());
         // Requests pass through queues only while the nodes have a capacity.
         if after.arrived > before.arrived {

@@ -474,7 +474,7 @@ impl Hosts {
     }
 
     /// Returns the newest entry of `key` on the nodes that can read it.
-    pub(super) fn newest_entry(&self, key: &Key) -> Option<Entry> {
+    pub(crate) fn newest_entry(&self, key: &Key) -> Option<Entry> {
         let entries = self.ids().filter_map(|node| self.store(*node)?.peek(key).ok()?);
         entries.max_by_key(|entry| entry.version)
     }

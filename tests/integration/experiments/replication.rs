@@ -168,3 +168,48 @@ fn replicas_share_reads_at_one() {
         }
     }
 }
+
+/// Returns the acknowledged increments of a run, its indeterminate ones, and the counters' rise.
+fn increments(session: &Session) -> [f64; 3] {
+    let increments = &session.report()["increments"];
+    ["acknowledged", "indeterminate", "rise"].map(|field| number(&increments[field]))
+}
+
+/// A request loses an update if its get misses the put of the request before it. With arrivals at
+/// the rate r on one counter, each request that counts blocks the counter for a time t, as in a
+/// Geiger counter: r·t / (1 + r·t) of the updates are lost. The time t is less than a request's
+/// latency, but includes the round trip between its get and its put.
+#[test]
+fn quorums_lose_updates_and_incr_does_not() {
+    for seed in SEEDS {
+        for flags in ["", "--consistency all", "--nodes 5"] {
+            let run = |workload| {
+                let commands = format!("clients --workload {workload} --keys 1; advance 5s");
+                Session::run(seed, &format!("--latency const:1 {flags}"), &commands)
+            };
+
+            let counter = run("counter");
+            let [acknowledged, _, rise] = increments(&counter);
+            let lost_share = |seconds: f64| 100.0 * seconds / (1.0 + 100.0 * seconds);
+            let latency = counter.operation("get+put", "mean_us") / 1e6;
+            let found = 1.0 - rise / acknowledged;
+            assert!((lost_share(0.002)..lost_share(latency)).contains(&found), "{found}");
+            assert_eq!(counter.report()["stale"], 0);
+
+            let [acknowledged, indeterminate, rise] = increments(&run("incr"));
+            assert!((acknowledged..=acknowledged + indeterminate).contains(&rise), "{rise}");
+            assert!(indeterminate < 0.1 * acknowledged, "{indeterminate}");
+        }
+    }
+}
+
+/// A retry of an increment that timed out may count twice.
+#[test]
+fn indeterminate_increments_bound_the_rise() {
+    for seed in SEEDS {
+        let commands = "clients --workload incr --retries 2 --for 3s; drop 45%; advance 3s; heal";
+        let [acknowledged, indeterminate, rise] = increments(&Session::run(seed, "", commands));
+        assert!(indeterminate > 0.0);
+        assert!((acknowledged..=acknowledged + indeterminate).contains(&rise), "{rise}");
+    }
+}

@@ -16,7 +16,7 @@ pub struct ClientsOptions {
     pub load: Load,
     /// The share of requests that are reads, from 0 to 1.
     pub reads: f64,
-    /// The YCSB workload, which determines the key distribution and the kind of writes.
+    /// The named workload, which determines the key distribution and the kind of writes.
     pub preset: Option<Preset>,
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
@@ -25,7 +25,7 @@ pub struct ClientsOptions {
     /// The number of keys, at least 1.
     pub keys: u64,
     /// True if the user has set `keys`. Otherwise simulated clients read all keys that exist,
-    /// unless they run a YCSB workload.
+    /// unless they run a named workload.
     pub limits_keys: bool,
     /// A key's share of the requests is proportional to 1/rank^`zipf`, where the most popular key
     /// has rank 1. With 0, all keys are equally popular.
@@ -61,8 +61,8 @@ pub enum Load {
 }
 
 named_enum! {
-    /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB",
-    /// 2010). Workload E is missing, because it scans ranges of keys.
+    /// A named workload. Most are the core workloads of YCSB (Cooper et al., "Benchmarking Cloud
+    /// Serving Systems with YCSB", 2010). Its workload E is missing, because it scans key ranges.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Preset {
         /// Writes each key once, and ends.
@@ -78,6 +78,10 @@ named_enum! {
         /// Half reads; half a read and then an update of the same key, which together are not
         /// atomic.
         YcsbF = "ycsb-f",
+        /// Reads a counter, adds one and writes it back. Requests that overlap lose updates.
+        Counter = "counter",
+        /// Increments a counter atomically.
+        Incr = "incr",
     }
 }
 
@@ -102,22 +106,26 @@ impl ClientsOptions {
         }
     }
 
-    /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one
+    /// Returns the defaults of a named workload. A YCSB record, ten fields of 100 bytes, is one
     /// value here.
     pub fn from_preset(load: Load, preset: Preset) -> ClientsOptions {
+        let defaults = ClientsOptions { preset: Some(preset), ..ClientsOptions::new(load) };
         let reads = match preset {
+            // With few counters, requests overlap even under a gentle load.
+            Preset::Counter | Preset::Incr => {
+                return ClientsOptions { reads: 0.0, keys: 4, ..defaults };
+            }
             Preset::YcsbLoad => 0.0,
             Preset::YcsbA | Preset::YcsbF => 0.5,
             Preset::YcsbB | Preset::YcsbD => 0.95,
             Preset::YcsbC => 1.0,
         };
-        ClientsOptions {
-            reads,
-            preset: Some(preset),
-            zipf: 0.99,
-            value_size: 1_000,
-            ..ClientsOptions::new(load)
-        }
+        ClientsOptions { reads, zipf: 0.99, value_size: 1_000, ..defaults }
+    }
+
+    /// Returns true if each request adds one to a counter.
+    pub fn has_counters(&self) -> bool {
+        matches!(self.preset, Some(Preset::Counter | Preset::Incr))
     }
 
     /// Returns true if the clients run until they are stopped.
@@ -132,14 +140,17 @@ pub struct ClientsReport {
     /// Their workload.
     #[serde(skip)]
     pub options: ClientsOptions,
-    /// The metrics for `put` (`get+put` under [`Preset::YcsbF`]), `incr` (only with probes) and `get`.
-    /// Only successes have a latency, which is measured at the client.
+    /// The metrics for the writes (`put`, `get+put` or `incr`), for the `incr` of probes if there
+    /// are any, and for `get`. Only successes have a latency, which is measured at the client.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
     /// The number of reads that missed a write which was acknowledged before they began. Only a
     /// simulated cluster knows it at once.
     pub stale: Option<u64>,
+    /// The outcome of the increments, if the workload [has counters](ClientsOptions::has_counters).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub increments: Option<Increments>,
     /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
@@ -193,6 +204,18 @@ impl ClientsReport {
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
+}
+
+/// The increments that clients sent, compared with the rise of their counters.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Increments {
+    /// The increments that were acknowledged.
+    pub acknowledged: u64,
+    /// The attempts that may or may not have taken effect, even if a retry was acknowledged.
+    pub indeterminate: u64,
+    /// The sum of the counters at the end; each began at 0. It is `None` if the newest value of a
+    /// counter cannot be read, because nodes are down.
+    pub rise: Option<u64>,
 }
 
 /// The missing keys that simulated clients wrote before they started.

@@ -9,7 +9,7 @@ use crate::api::report::{ClientsOptions, Preset};
 /// The keys of one run.
 #[derive(Debug)]
 pub(super) struct KeyChooser {
-    /// The YCSB workload to imitate, if any.
+    /// The named workload, if any.
     preset: Option<Preset>,
     /// The exponent of the Zipf distribution. With 0, all keys are equally popular.
     zipf: f64,
@@ -46,7 +46,7 @@ impl KeyChooser {
     /// Draws one of the first `count` keys.
     fn draw(&self, count: u64, rng: &mut Rng) -> u64 {
         match self.preset {
-            None if self.zipf == 0.0 => rng.below(count),
+            _ if self.zipf == 0.0 => rng.below(count),
             None => zipf_rank(count, self.zipf, rng) - 1,
             // Workload D prefers the latest keys.
             Some(Preset::YcsbD) => count - zipf_rank(count, self.zipf, rng),

@@ -2,7 +2,7 @@
 //!
 //! Clients write only their *own* keys, which are numbered from 0 under the reserved prefix. They
 //! read those keys too, so that a read can miss a recent write. Unless the user has set the number
-//! of keys or a YCSB workload, they also read all other keys of the cluster.
+//! of keys or a named workload, they also read all other keys of the cluster.
 
 use kvsim_core::types::Key;
 
