@@ -342,11 +342,12 @@ fn inspect(backend: &mut dyn CommandBackend, command: InspectCommand) -> Result<
         }
         InspectCommand::Nodes => {
             let nodes = backend.inspection()?.status_reports()?;
-            let change = match backend.simulator() {
-                Some(cluster) => cluster.inspect().change_under_way(),
-                None => None,
+            let Some(cluster) = backend.simulator() else {
+                return Ok(Response::Nodes { nodes, network_faults: Vec::new(), change: None });
             };
-            Response::Nodes { nodes, change }
+            let mut network_faults = cluster.inspect().faults();
+            network_faults.retain(|fault| fault.node().is_none());
+            Response::Nodes { nodes, network_faults, change: cluster.inspect().change_under_way() }
         }
         InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
         InspectCommand::ShowNamed { name, is_key, verbose } => {

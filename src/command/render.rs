@@ -17,6 +17,7 @@ mod ring;
 mod ring_change;
 mod settings;
 mod show;
+mod status;
 mod storage;
 mod store;
 pub mod text;

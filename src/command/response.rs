@@ -5,7 +5,7 @@ use kvsim_sim::api::balance::BalanceReport;
 use kvsim_sim::api::{
     Activity, AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport,
     ClientsSample, ClusterConfig, ConfigEffects, Diagnostic, EventReport, Explanation,
-    FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport,
+    FailoverReport, Fault, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport,
     MembersReport, MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, Preload,
     ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
     WriteReport, fields,
@@ -109,7 +109,7 @@ pub enum Response {
     ClearScreen,
     /// `nodes`, with the ring change in progress
     #[serde(skip)]
-    Nodes { nodes: Vec<StatusReport>, change: Option<ChangeUnderWay> },
+    Nodes { nodes: Vec<StatusReport>, network_faults: Vec<Fault>, change: Option<ChangeUnderWay> },
     /// `show`
     Show(StatsReport),
     /// `show NODE`: the keys whose primary it is, and its other keys, each in byte order

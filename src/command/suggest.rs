@@ -28,7 +28,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("stats", &["info"]),
     ("addnode", &["add", "join", "create", "bootstrap"]),
     ("removenode", &["leave", "decommission", "drain", "forget"]),
-    ("nodes", &["cluster", "servers", "status", "ping"]),
+    ("nodes", &["cluster", "servers", "ping"]),
     ("where", &["find", "locate", "getendpoints"]),
     ("explain", &["trace", "tracing", "why"]),
     ("kill", &["stop", "crash", "shutdown", "fail"]),

@@ -26,6 +26,7 @@ mod obstacles;
 pub(crate) mod queue;
 pub(crate) mod transport;
 pub(crate) mod trap;
+mod work;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -306,10 +306,12 @@ pub static SPECS: &[Spec] = &[
         .example("explain put apple 1")
         .build(build::explain),
     command(Look, "nodes", Need::Inspection, Looks, &[])
-        .brief("show which nodes are up")
+        .brief("show the nodes, and what is wrong with them")
+        .aliases(&["status"])
         .summary(
-            "Lists the nodes with their state, faults and virtual nodes. The percentages are \
-             shares of the ring, not counts of keys. A key's primary is its first replica.",
+            "Lists each node's state and faults, what most of the others believe of it, and its \
+             copies. A simulated node also shows the requests that it served as a replica in the \
+             last second and, with a capacity, how busy it was and how many requests are waiting.",
         )
         .build(|_| Ok(Command::Inspect(InspectCommand::Nodes))),
     command(Look, "show", Need::Inspection, Looks, &[optional("NODE|KEY", ArgKind::NodeOrKey)])

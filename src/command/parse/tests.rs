@@ -193,7 +193,7 @@ fn count_may_have_thousands_separators() {
 #[test]
 fn suggested_line_parses() {
     let suggestions = [
-        ("status --as n", "nodes"),
+        ("servers --as n", "nodes"),
         ("membrs --as n", "members --as n"),
         ("pt a '--b' --ttl=5s", "put a \"--b\" --ttl=5s"),
         ("DECR N", "incr N -1"),

@@ -157,9 +157,11 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Keys { keys, client_keys, .. } => {
             merge([key_lists("keys", keys), json!({ "client_keys": client_keys })])
         }
-        Response::Nodes { nodes, change } => {
-            merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
-        }
+        Response::Nodes { nodes, network_faults, change } => merge([
+            optional("ring_change", change),
+            optional("network_faults", list(network_faults, |fault| fault.to_string().into())),
+            json!({ "nodes": list(nodes, node_state) }),
+        ]),
         Response::Show(stats) | Response::Stats(stats) => cluster_stats(stats),
         Response::Log(report) => storage::log(report),
         Response::Cache(report) => storage::cache(report),
@@ -569,7 +571,8 @@ fn repair(
     merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
 }
 
-fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
+fn node_state(report: &StatusReport) -> Value {
+    let StatusReport { node, owns, host_id, is_leader, seen_as, load } = report;
     let faults: Vec<_> = node.faults.iter().map(Fault::to_string).collect();
     let status = json!({
         "id": node.id,
@@ -578,8 +581,12 @@ fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value 
         "faults": faults,
         "owns": owns,
         "host_id": Hex(*host_id),
+        "is_leader": is_leader,
+        "seen_as": seen_as,
+        "keys": if node.state == NodeState::Down { None } else { Some(node.keys) },
+        "requests_per_second": load.map(|load| load.requests),
     });
-    merge([status, optional("zone", &node.zone)])
+    merge([status, derived(load.and_then(|load| load.queue)), optional("zone", &node.zone)])
 }
 
 /// Serializes stats, reporting null rather than 0 for nodes that are down.

@@ -1,43 +1,12 @@
-//! `nodes` and `stats`: tables with a row for each node.
+//! `stats`, and the words for the state of a node or a ring change that other commands share.
 
-use kvsim_core::ring::Zone;
 use kvsim_sim::api::summary::saturating_sum;
 use kvsim_sim::api::{
-    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport,
-    stage_name,
+    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, stage_name,
 };
 
 use super::{TextWriter, TimeBase};
-use crate::command::numbers::{bytes, counted, grouped, percent, share};
-
-/// Writes each node's state and its shares of the ring, then the ring change in progress.
-pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
-    let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
-        [
-            node.id.clone(),
-            node.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
-            state(node),
-            grouped(node.tokens.into()),
-            percent(*primary),
-            percent(*owns),
-        ]
-    });
-    let header = ["node", "zone", "state", "virtual nodes", "primary for", "replica for"];
-    // A state with faults is wide, so a narrow window may have room for only three columns.
-    let min_columns = 3;
-    // The columns up to the state are aligned left.
-    let labels = 3;
-    if nodes.iter().any(|status| status.node.zone.is_some()) {
-        out.table_keeping(min_columns, header, labels, rows);
-    } else {
-        out.table_keeping(min_columns, without_zone(header), labels - 1, rows.map(without_zone));
-    }
-    running_change(out, change);
-}
-
-fn without_zone<T>([node, _zone, state, vnodes, primary, replica]: [T; 6]) -> [T; 5] {
-    [node, state, vnodes, primary, replica]
-}
+use crate::command::numbers::{bytes, counted, grouped, share};
 
 pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWay>) {
     if let Some(ChangeUnderWay { stage, percent, what }) = change {

@@ -54,8 +54,14 @@ fn waited(duration: Duration, sample: Option<&ClientsSample>) -> Findings {
 fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
     let mut rows = Vec::new();
     for node in nodes {
-        let known = vec![Figure::words("address", "address", &node.address)];
-        rows.push(row(node, known, &["tokens", "faults", "owns", "host_id"]));
+        let is_leader = node.role.map(|role| role == Role::Leader);
+        let known = vec![
+            copies(node),
+            Figure::words("address", "address", &node.address),
+            Figure::new("is_leader", "", is_leader, ""),
+        ];
+        let unknown = ["tokens", "faults", "owns", "host_id", "seen_as", "requests_per_second"];
+        rows.push(row(node, known, &unknown));
     }
 
     let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
@@ -71,7 +77,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     let mut rows = Vec::new();
     for node in nodes {
         let known = vec![
-            Figure::new("keys", "copies", node.keys, node.keys.map_or("?".to_owned(), grouped)),
+            copies(node),
             Figure::new("bytes", size_name, node.bytes, node.bytes.map_or("?".to_owned(), bytes)),
         ];
         let unknown = [&["primaries", "share"][..], &StoreCounters::NAMES].concat();
@@ -89,6 +95,10 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     let fields =
         with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
     Findings { fields, ..table(headline, rows) }
+}
+
+fn copies(node: &ServerReport) -> Figure {
+    Figure::new("keys", "copies", node.keys, node.keys.map_or("?".to_owned(), grouped))
 }
 
 /// Returns the name, the state and the role of a node, then the `known` figures. Only JSON has the

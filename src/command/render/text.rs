@@ -20,7 +20,8 @@ use kvsim_sim::api::{
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, activity, balance, clients, explain, faults, findings,
-    membership, metrics, nodes, ring, ring_change, settings, show, storage, transaction, verdict,
+    membership, metrics, nodes, ring, ring_change, settings, show, status, storage, transaction,
+    verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
@@ -109,7 +110,9 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&counted_keys(KeyCount { user: *keys, clients: *client_keys }))
         }
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
-        Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
+        Response::Nodes { nodes, network_faults, change } => {
+            status::text(out, nodes, network_faults, change.as_ref(), nodes.len())
+        }
         Response::Leader { report, hint } => membership::leader(out, report, hint.as_deref()),
         Response::Ring { ring, key, tokens, verbose } => {
             ring::ring(out, ring, key.as_ref(), *tokens, *verbose)

@@ -87,6 +87,11 @@ impl TextWriter {
         self.sentence(Style::new().bold(), text);
     }
 
+    /// Adds a yellow line.
+    pub(super) fn warning(&mut self, text: &str) {
+        self.sentence(AnsiColor::Yellow.on_default(), text);
+    }
+
     /// Adds a red line.
     pub fn error(&mut self, text: &str) {
         self.sentence(AnsiColor::Red.on_default(), text);
@@ -163,10 +168,24 @@ impl TextWriter {
         label_columns: usize,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
-        let rows: Vec<[String; N]> =
-            std::iter::once(header.map(str::to_owned)).chain(rows).collect();
-        let mut widths: Vec<usize> =
-            (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
+        let rows = rows.into_iter().map(|cells| (Style::new(), Vec::from(cells)));
+        self.styled_table(min_columns, &header, label_columns, rows);
+    }
+
+    /// Like [`TextWriter::table_keeping`], but each row has a style. It has a cell for each title
+    /// in `header`.
+    pub(super) fn styled_table(
+        &mut self,
+        min_columns: usize,
+        header: &[&str],
+        label_columns: usize,
+        rows: impl IntoIterator<Item = (Style, Vec<String>)>,
+    ) {
+        let titles = (Style::new(), header.iter().map(|title| title.to_string()).collect());
+        let rows: Vec<(Style, Vec<String>)> = std::iter::once(titles).chain(rows).collect();
+        let mut widths: Vec<usize> = (0..header.len())
+            .map(|column| widest(rows.iter().map(|(_, row)| &row[column])))
+            .collect();
 
         // Drop columns until the table fits, with two spaces between its columns.
         let total = |widths: &[usize]| widths.iter().sum::<usize>() + 2 * (widths.len() - 1);
@@ -175,16 +194,16 @@ impl TextWriter {
             widths.pop();
         }
 
-        for row in &rows {
+        for (style, row) in &rows {
             // `zip` leaves out the columns whose widths were removed.
             let mut cells = Vec::with_capacity(widths.len());
             for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
                 let side = if column < label_columns { Alignment::Left } else { Alignment::Right };
                 cells.push(pad_str(cell, *width, side, None));
             }
-            self.row(cells.join("  ").trim_end());
+            self.styled(*style, &escape::printable(cells.join("  ").trim_end().as_bytes()));
         }
-        if widths.len() < N {
+        if widths.len() < header.len() {
             self.dim(&format!("A wider window also shows: {}", header[widths.len()..].join(", ")));
         }
     }

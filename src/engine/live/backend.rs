@@ -3,15 +3,17 @@
 //! A report queries all nodes in parallel. A *page* is a node's JSON response to a path such as
 //! `/status`. A node that does not respond has no page (`None`), and counts as down.
 
+use std::collections::BTreeMap;
+
 use kvsim_core::error::LostMajority;
 use kvsim_core::storage::directory::node_uid;
 use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::{REBALANCING_NOTE, outage_note};
 use kvsim_sim::api::{
-    Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberViewReport,
-    MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeState,
-    OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned, StatsReport,
-    StatusReport, StoredKeys, VoterReport,
+    Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberState,
+    MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport,
+    NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
+    StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 
 use super::key_scan::{ClusterKeys, MergedKeys};
@@ -107,13 +109,29 @@ impl Inspection for LiveClient {
             }
         }
 
+        let mut beliefs = self.beliefs(&pages)?;
+        let leaders = pages.iter().filter_map(|(node, status)| {
+            let status = status.as_ref()?;
+            if status.leader.as_ref() == Some(&node.name) {
+                Some((status.term, node))
+            } else {
+                None
+            }
+        });
+        let leader = leaders.max_by_key(|(term, _)| *term).map(|(_, node)| &node.name);
+
         let cluster = self.routing.cluster.ok_or(Error::NoNodes)?;
         let mut reports = Vec::new();
         for (node, status) in &pages {
             let Some(member) = self.routing.member(&node.name) else { continue };
             let host_id = node_uid(cluster, &node.name, member.id);
-            let report = self.node_report(node, status.as_ref());
-            reports.push(StatusReport::new(host_id, report, &ring));
+            let keys = status.as_ref().map_or(0, |status| status.keys);
+            let report = NodeReport { keys, ..self.node_report(node, status.as_ref()) };
+            reports.push(StatusReport {
+                is_leader: leader == Some(&node.name),
+                seen_as: beliefs.remove(&node.name).unwrap_or_default(),
+                ..StatusReport::new(host_id, report, &ring)
+            });
         }
         Ok(reports)
     }
@@ -224,6 +242,26 @@ impl LiveClient {
         };
         let report = NodeReport::new(node.name.clone(), status.state, vnodes, None);
         NodeReport { store: status.store, ..report }
+    }
+
+    /// Counts, for each node, the others that believe it to be in each state. It asks only the
+    /// nodes that have just sent their status, so that it does not wait for the others again.
+    fn beliefs(
+        &mut self,
+        statuses: &[(NodeAddr, Option<StatusPage>)],
+    ) -> Result<BTreeMap<String, BTreeMap<MemberState, usize>>, Error> {
+        let responsive = statuses.iter().filter(|(_, status)| status.is_some());
+        let observers: Vec<NodeAddr> = responsive.map(|(node, _)| node.clone()).collect();
+
+        let mut beliefs: BTreeMap<String, BTreeMap<MemberState, usize>> = BTreeMap::new();
+        for (observer, page) in self.pages::<MembersPage>(&observers, "/members")? {
+            for member in page.into_iter().flat_map(|page| page.members) {
+                if member.node != observer.name {
+                    *beliefs.entry(member.node).or_default().entry(member.state).or_default() += 1;
+                }
+            }
+        }
+        Ok(beliefs)
     }
 
     /// Returns the counters of each node that answers.

@@ -175,7 +175,7 @@ pub trait Inspection {
         Ok(self.stats_report()?.nodes)
     }
 
-    /// Returns the state of each node, with its part of the ring and its host ID.
+    /// Returns the state of each node, with its role, its load and the other nodes' view of it.
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error>;
 
     /// Returns the membership view of every node, or of the node `seen_by`.

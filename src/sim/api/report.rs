@@ -16,6 +16,7 @@ mod metrics;
 mod node_state;
 mod obstacles;
 mod servers;
+mod status;
 mod storage;
 
 pub use activity::*;
@@ -28,6 +29,7 @@ pub use metrics::*;
 pub use node_state::{NodeState, stage_name};
 pub use obstacles::*;
 pub use servers::*;
+pub use status::*;
 pub use storage::*;
 
 use std::sync::Arc;
@@ -460,20 +462,6 @@ named_enum! {
 }
 
 serde_by_name!(PlannedStatus);
-
-/// A node as `nodes` lists it.
-#[derive(Clone, Debug)]
-pub struct StatusReport {
-    /// Its name, state, faults and tokens.
-    pub node: NodeReport,
-    /// The share of the hash space for which it is the primary, from 0 to 1.
-    pub primary: f64,
-    /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number
-    /// of replicas.
-    pub owns: f64,
-    /// The ID in the node's WAL segment headers.
-    pub host_id: u64,
-}
 
 /// The current ring.
 #[derive(Clone, Debug, Serialize)]

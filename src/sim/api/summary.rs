@@ -137,13 +137,12 @@ impl ReplicaCopy {
 }
 
 impl StatusReport {
-    /// Reports a node with its share of `ring`. A node that is still joining has none.
+    /// Reports a node with its share of `ring`, and leaves the other fields empty. A node that is
+    /// still joining has no share.
     pub fn new(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
-        let (primary, owns) = match ring.owners.iter().find(|owner| owner.id == node.id) {
-            Some(owner) => (owner.primary, owner.effective),
-            None => (0.0, 0.0),
-        };
-        StatusReport { node, primary, owns, host_id }
+        let owner = ring.owners.iter().find(|owner| owner.id == node.id);
+        let owns = owner.map_or(0.0, |owner| owner.effective);
+        StatusReport { node, owns, host_id, ..StatusReport::default() }
     }
 }
 

@@ -227,14 +227,7 @@ impl Inspection for Cluster {
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
-        let nodes = self.node_reports()?;
-        let ring = self.world.ring();
-        let mut reports = Vec::new();
-        for node in nodes {
-            let host_id = self.world.config.host_id(&node.id);
-            reports.push(StatusReport::new(host_id, node, &ring));
-        }
-        Ok(reports)
+        self.inspect().status()
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {

@@ -30,9 +30,9 @@ use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::zone_layout::zone_sizes;
 use crate::api::{
     CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport, KeyCount,
-    LeaderReport, LeaderView, LogReport, MemberViewReport, MembersReport, MetricsReport,
-    NodeReport, NodeState, Obstacles, RingPlan, RingReport, StatsReport, StoredKeys, TracedMessage,
-    VoterReport, WriteReport,
+    LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport, MembersReport,
+    MetricsReport, NodeReport, NodeState, Obstacles, RingPlan, RingReport, StatsReport,
+    StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
 use crate::record::explain::event_report;
@@ -98,6 +98,33 @@ impl<'a> Inspector<'a> {
         self.stats().nodes
     }
 
+    /// Returns the nodes as `nodes` lists them, sorted by name. O(keys + nodes²).
+    pub(super) fn status(&self) -> Result<Vec<StatusReport>, Error> {
+        let world = self.world;
+        let mut beliefs: BTreeMap<NodeId, BTreeMap<MemberState, usize>> = BTreeMap::new();
+        for (observer, agent) in responsive_agents(world) {
+            for view in agent.view(world.monotonic()) {
+                if view.node != observer {
+                    *beliefs.entry(view.node).or_default().entry(view.state).or_default() += 1;
+                }
+            }
+        }
+
+        let ring = world.ring();
+        let leader = newest_leader(world);
+        let mut reports = Vec::new();
+        for node in stats_of(world, &world.scan_keys()?).nodes {
+            let id = world.hosts.find(&node.id)?;
+            reports.push(StatusReport {
+                is_leader: leader == Some(id),
+                seen_as: beliefs.remove(&id).unwrap_or_default(),
+                load: world.recent_load(id),
+                ..StatusReport::new(world.config.host_id(&node.id), node, &ring)
+            });
+        }
+        Ok(reports)
+    }
+
     /// Returns the name and the state of each node in a zone, in the order of joining.
     ///
     /// # Errors
@@ -140,8 +167,7 @@ impl<'a> Inspector<'a> {
     /// newer term wins.
     pub fn leader(&self) -> LeaderReport {
         let world = self.world;
-        let leaders = responsive_agents(world).filter(|(_, agent)| agent.election().is_leader());
-        let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.hosts.term_of(*id));
+        let leader = newest_leader(world);
         let term = match leader {
             Some(leader) => world.hosts.term_of(leader),
             // Without a leader, show the newest term, or the last leader's if no node responds.
@@ -624,6 +650,12 @@ fn find_pending_sender(world: &World, replica: NodeId) -> Option<NodeId> {
 /// Returns the agents of the nodes that are up and not paused. Only these can be asked.
 fn responsive_agents(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
     world.hosts.agents().filter(|(id, _)| !world.faults.is_paused(*id))
+}
+
+/// Returns the responsive node that believes that it leads. Among several, the newest term wins.
+fn newest_leader(world: &World) -> Option<NodeId> {
+    let leaders = responsive_agents(world).filter(|(_, agent)| agent.election().is_leader());
+    leaders.map(|(id, _)| id).max_by_key(|id| world.hosts.term_of(*id))
 }
 
 /// Returns the node `name` with its agent, or an error if the node is unknown, down or paused.

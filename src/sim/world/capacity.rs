@@ -34,8 +34,11 @@ use super::World;
 use super::event::SimEvent;
 use super::observation::{LossCause, Sink};
 use super::queue::EventId;
+use super::work::WorkMeter;
 use crate::api::latency::exponential;
-use crate::api::{Capacity, MessageKind, QueueCounts, ServiceTime};
+use crate::api::{
+    Capacity, MessageKind, NodeLoadReport, NodeQueueReport, QueueCounts, ServiceTime,
+};
 
 /// The requests at one host, and the work that it has done.
 #[derive(Debug, Default)]
@@ -46,15 +49,9 @@ pub(crate) struct RequestQueue {
     in_service: Option<Service>,
     /// The identities of the waiting requests and of the one in service, to recognize re-sends.
     identities: BTreeSet<RequestIdentity>,
-    /// The time at which all work that has been charged is done.
-    free_at: Time,
+    pub(super) work: WorkMeter,
     /// The time at which the bytes of the last charged reply are sent. No reply leaves earlier.
     reply_at: Time,
-    /// The sum of all charges.
-    charged: Duration,
-    /// The fraction of a microsecond that is carried over to the next charge. At a high rate,
-    /// rounding each charge down would be off by several percent.
-    fraction_us: f64,
     /// The last time at which a request overflowed, was shed because of its wait in the queue, or
     /// ended later than [`MAX_DELAY`] after its arrival.
     overloaded_at: Option<Time>,
@@ -101,17 +98,7 @@ impl RequestQueue {
 
     /// Returns the time for which the host has worked until `now`.
     pub(crate) fn busy_time(&self, now: Time) -> Duration {
-        let still_to_do = self.free_at.since(now);
-        self.charged - still_to_do
-    }
-
-    /// Adds work that begins when all earlier work is done.
-    fn charge(&mut self, now: Time, cost_us: f64) {
-        let total = self.fraction_us + cost_us;
-        self.fraction_us = total.fract();
-        let cost = Duration::from_micros(total as u64);
-        self.charged += cost;
-        self.free_at = self.free_at.max(now) + cost;
+        self.work.busy_time(now)
     }
 }
 
@@ -220,8 +207,8 @@ impl World {
                 service_us *= exponential(&mut self.service_rng);
             }
             let cost_us = service_us + capacity.transfer_us(bytes);
-            queue.charge(now, cost_us * self.faults.slowness(node));
-            let timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
+            queue.work.charge(now, cost_us * self.faults.slowness(node));
+            let timer = self.queue.schedule(queue.work.free_at(), SimEvent::Served { node });
             queue.in_service = Some(Service { request: Some(request), identity, arrived, timer });
             return;
         }
@@ -244,8 +231,8 @@ impl World {
     pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
         let Some(queue) = self.hosts.queue_mut(node) else { return };
         let Some(service) = &mut queue.in_service else { return };
-        if queue.free_at > self.now {
-            service.timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
+        if queue.work.free_at() > self.now {
+            service.timer = self.queue.schedule(queue.work.free_at(), SimEvent::Served { node });
             return;
         }
 
@@ -267,8 +254,8 @@ impl World {
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
         let Some(queue) = self.hosts.queue_mut(envelope.from) else { return Duration::ZERO };
         if transfer_us > 0.0 {
-            queue.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
-            queue.reply_at = queue.free_at;
+            queue.work.charge(self.now, transfer_us * self.faults.slowness(envelope.from));
+            queue.reply_at = queue.work.free_at();
         }
         queue.reply_at.since(self.now)
     }
@@ -278,7 +265,7 @@ impl World {
         let Some(queue) = self.hosts.queue_mut(node) else { return };
         let mut old_queue = std::mem::take(queue);
         // The work done so far stays with the host.
-        queue.charged = old_queue.busy_time(self.now);
+        queue.work = old_queue.work.after_kill(self.now);
 
         if let Some(service) = old_queue.in_service {
             self.queue.cancel(service.timer);
@@ -308,6 +295,18 @@ impl World {
     pub fn has_shed_late_arrival(&self, node: NodeId, since: Time) -> bool {
         let Some(host) = self.hosts.get(node) else { return false };
         host.queue.shed_late_arrival_at.is_some_and(|at| at >= since)
+    }
+
+    /// Returns the load on a node during the last second, or `None` if the node is down.
+    pub(crate) fn recent_load(&self, node: NodeId) -> Option<NodeLoadReport> {
+        let host = self.hosts.get(node).filter(|host| host.process.is_some())?;
+        let (requests, utilisation) = host.queue.work.last_second(self.now);
+        let queue = self.config.capacity.map(|_| NodeQueueReport {
+            utilisation,
+            length: host.queue.len(),
+            is_overloaded: self.was_overloaded(node, self.now - Duration::SECOND),
+        });
+        Some(NodeLoadReport { requests, queue })
     }
 
     /// Returns the fates of all requests that have reached a queue.

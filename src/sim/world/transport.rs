@@ -279,6 +279,12 @@ impl World {
         if let Some(version) = envelope.body.version() {
             self.newest = self.newest.max(version);
         }
+        if let Body::Request(_) = envelope.body
+            && !matches!(self.traffic(envelope.request_id), Traffic::Preload)
+            && let Some(queue) = self.hosts.queue_mut(id)
+        {
+            queue.work.count_request(self.now);
+        }
 
         sink.observe(
             self,

@@ -195,10 +195,21 @@ fn nodes_have_their_shares_and_host_ids() {
     let object = last("addnode node4; kill node2; nodes");
     assert_fields(&object, "command ok nodes");
     let nodes = object["nodes"].as_array().unwrap();
-    assert_fields(&nodes[1], "id state tokens faults owns host_id");
+    assert_fields(
+        &nodes[1],
+        "id state tokens faults owns host_id is_leader seen_as keys requests_per_second",
+    );
+    assert!(nodes[1]["keys"].is_null(), "a node that is down cannot be asked");
     let owned: f64 = nodes.iter().map(|node| node["owns"].as_f64().unwrap()).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
     assert_ne!(nodes[0]["host_id"], nodes[1]["host_id"]);
+}
+
+#[test]
+fn nodes_with_a_capacity_have_a_queue() {
+    let node = &last("config capacity 100; put a 1; advance 100ms; nodes")["nodes"][0];
+    assert_eq!(node["utilisation"], 0.01);
+    assert_eq!((&node["queue"], &node["overloaded"]), (&value!(0), &value!(false)));
 }
 
 #[test]

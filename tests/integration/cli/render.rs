@@ -20,8 +20,8 @@ use kvsim_core::types::{Duration, Epoch, Levels, NodeId, Version};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
     AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport,
-    NodeState, OperationCounts, ServerReport, ServersReport, StatsReport, StatusReport,
+    LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeLoadReport,
+    NodeReport, NodeState, OperationCounts, ServerReport, ServersReport, StatsReport, StatusReport,
     VoterReport,
 };
 
@@ -251,7 +251,17 @@ fn status() -> Vec<StatusReport> {
     stats()
         .nodes
         .into_iter()
-        .map(|node| StatusReport { node, primary: 0.25, owns: 0.75, host_id: 0xabcd })
+        .map(|node| {
+            let is_up = node.state == NodeState::Up;
+            StatusReport {
+                owns: 0.75,
+                host_id: 0xabcd,
+                is_leader: node.id == "node1",
+                seen_as: [if is_up { (MemberState::Up, 1) } else { (MemberState::Down, 2) }].into(),
+                load: is_up.then_some(NodeLoadReport { requests: 1_250, queue: None }),
+                node,
+            }
+        })
         .collect()
 }
 
@@ -387,8 +397,15 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
         ("count", Response::Count { keys: 1, client_keys: 0, notes: Vec::new() }),
         ("clear", Response::ClearScreen),
         ("clear", Response::Admin(AdminResult::Cleared(3_000))),
-        ("nodes", Response::Nodes { nodes: status(), change: Some(joining()) }),
-        ("nodes", Response::Nodes { nodes: vec![], change: None }),
+        (
+            "nodes",
+            Response::Nodes {
+                nodes: status(),
+                network_faults: vec![partition(false)],
+                change: Some(joining()),
+            },
+        ),
+        ("nodes", Response::Nodes { nodes: vec![], network_faults: vec![], change: None }),
         ("show", Response::Show(stats())),
         ("stats", Response::Stats(stats())),
         ("leader", Response::Leader { report: leader(Some("node1")), hint: None }),
@@ -636,13 +653,9 @@ fn narrow_windows_shorten_the_bars() {
 #[test]
 fn nodes_fit_40_columns() {
     let listed = |state| {
-        let status = StatusReport {
-            node: node("node1", state, 0, 0, 0.0),
-            primary: 0.25,
-            owns: 1.0,
-            host_id: 0xabcd,
-        };
-        let response = Response::Nodes { nodes: vec![status], change: None };
+        let status = StatusReport { node: node("node1", state, 0, 0, 0.0), ..status().remove(0) };
+        let response =
+            Response::Nodes { nodes: vec![status], network_faults: vec![], change: None };
         String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL }))
             .expect("text")
     };
@@ -650,7 +663,7 @@ fn nodes_fit_40_columns() {
     for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
     }
-    assert!(listed(NodeState::Up).contains("25.0%"));
+    assert!(listed(NodeState::Up).contains("seen as  copies"));
 }
 
 /// Long lines are wrapped between words, or omit what does not fit.

@@ -7,7 +7,8 @@ use kvsim_core::protocol::operation::WIDEN_AFTER;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, Preset,
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Inspection, Load,
+    LoadInterval, NodeLoadReport, Preset,
 };
 use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
@@ -121,6 +122,30 @@ fn bytes_of_requests_and_replies_take_time() {
 
     let get = cluster.get(b"kvsim:client:1", &at(Level::One)).unwrap();
     assert_near(ms(get.took.into()), 2.0, 1.0);
+}
+
+/// Every node stores every put, so the slow one has as many requests as the others.
+#[test]
+fn slow_node_is_ten_times_as_busy() {
+    // A put takes 1 ms, and its bytes take another at this bandwidth.
+    for (bandwidth, put_ms) in [(None, 1.0), (Some(10_000_000), 2.0)] {
+        let mut cluster = busy(3, Capacity { bandwidth, ..fixed() });
+        cluster.slow("node2", 10.0).unwrap();
+        let options = ClientsOptions { value_size: 10_000, ..puts(20, seconds(5)) };
+        cluster.start_clients(options).unwrap();
+        // No request is in service when the last second begins, or when it ends.
+        cluster.advance(Duration::from_millis(500));
+        cluster.stop_clients();
+        cluster.advance(Duration::from_millis(200));
+
+        let status = cluster.status_reports().unwrap();
+        let [healthy, slow] = [0, 1].map(|node| status[node].load.unwrap());
+        let utilisation = |load: NodeLoadReport| load.queue.unwrap().utilisation;
+        assert!(healthy.requests > 0);
+        assert_eq!(slow.requests, healthy.requests);
+        assert_near(utilisation(healthy), healthy.requests as f64 * put_ms / 1_000.0, 1.0);
+        assert_near(utilisation(slow), 10.0 * utilisation(healthy), 0.1);
+    }
 }
 
 /// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it

@@ -2,7 +2,8 @@
 //! results.
 //!
 //! What is different by nature is not compared: versions and times, who answered first, what a log
-//! or a cache holds, host IDs, and the epochs that joins have taken.
+//! or a cache holds, host IDs, who leads, how far gossip has got, and the epochs that joins have
+//! taken.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -17,7 +18,7 @@ const SCRIPT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/conformance/script.kv");
 
 /// Fields that are not compared, wherever they stand.
-const APART: [&str; 20] = [
+const APART: [&str; 23] = [
     "acks",
     "version",
     "virtual_us",
@@ -38,6 +39,9 @@ const APART: [&str; 20] = [
     "term",
     "as_seen_by",
     "host_id",
+    "is_leader",
+    "seen_as",
+    "requests_per_second",
 ];
 
 #[test]

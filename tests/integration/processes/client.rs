@@ -539,6 +539,9 @@ fn admin_commands_work_on_live_cluster() {
     let listed = &answers[1]["nodes"];
     assert!(listed[0]["state"] == "up", "{listed}");
     assert!(listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
+    assert!(listed[0]["keys"] == 3 && listed[0]["seen_as"]["up"].is_u64(), "{listed}");
+    let leaders = listed.as_array().unwrap().iter().filter(|node| node["is_leader"] == true);
+    assert_eq!(leaders.count(), 1, "{listed}");
     assert_ne!(listed[0]["host_id"], listed[1]["host_id"]);
     assert_eq!(answers[2]["tokens"].as_array().unwrap().len(), 3 * 128);
     assert!(answers[3]["nodes"][0]["operations"]["ok"].is_u64(), "{}", answers[3]);
