@@ -39,6 +39,7 @@ pub(crate) mod spinner;
 mod standalone;
 mod status;
 mod ui;
+mod watch;
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};

@@ -179,7 +179,7 @@ impl dyn Session + '_ {
         self.backend().open_transactions().ok()
     }
 
-    fn is_in_transaction(&mut self) -> bool {
+    pub fn is_in_transaction(&mut self) -> bool {
         self.transactions().is_some_and(|transactions| transactions.current().is_some())
     }
 

@@ -179,6 +179,8 @@ named_enum! {
         Transaction = "a name of up to 20 letters and digits (t1, alice)",
         /// The name of a command or a topic.
         Command = "a command or a topic",
+        /// A whole command that only looks at the cluster, in any number of words.
+        Look = "a command that only looks at the cluster (stats, members, show KEY)",
         /// `on` or `off`.
         Switch = "on or off",
         /// The word `failover`.
@@ -299,6 +301,7 @@ impl ArgKind {
             | Self::Operation
             | Self::Transaction
             | Self::Command
+            | Self::Look
             | Self::Switch
             | Self::Failover
             | Self::Sides
@@ -356,6 +359,11 @@ impl Spec {
         std::iter::once(self.name).chain(self.aliases.iter().copied())
     }
 
+    /// Returns true if one of the arguments is of this kind.
+    pub(crate) fn takes(&self, kind: ArgKind) -> bool {
+        self.arguments.iter().any(|argument| argument.kind == kind)
+    }
+
     /// Returns the full syntax: `put KEY VALUE [--ttl D] [--consistency L] [--via NODE]`.
     pub(crate) fn usage(&self) -> String {
         let flags = self.flags.iter().map(|flag| format!(" [{}]", flag.usage()));
@@ -374,7 +382,7 @@ impl Spec {
         }
 
         // The placeholder of a partition already stands for all of its words.
-        let shows_all = self.arguments.iter().any(|argument| argument.kind == ArgKind::Sides);
+        let shows_all = self.takes(ArgKind::Sides);
         if self.repeats > 0 && !shows_all {
             usage.push_str(" ..");
         }

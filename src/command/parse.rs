@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::grammar::{self, ArgKind, Args, Command, Effect, Spec};
+use super::grammar::{self, ArgKind, Args, Command, Effect, Need, Spec};
 use super::split::{Statement, Word, joined};
 use super::{UsageError, escape, settings, suggest, topics};
 
@@ -32,19 +32,46 @@ impl ParsedCommand {
 /// Fails if the command is unknown, or its arguments do not match its specification.
 pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedCommand, UsageError> {
     let name = if words.is_empty() { Word::default() } else { words.remove(0) };
-    let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
-    let spec = spec.ok_or_else(|| unknown_command(&name, &words))?;
+    let spec = spec_named(&name).ok_or_else(|| unknown_command(&name, &words))?;
 
     // A topic is one argument, but may have several words: `help stale read`.
-    let takes_topic = spec.arguments.iter().any(|argument| argument.kind == ArgKind::Command);
-    if takes_topic && words.len() > 1 {
+    if spec.takes(ArgKind::Command) && words.len() > 1 {
         let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
         words = vec![Word { bytes: topic, quoted: true }];
+    }
+
+    // So is the command that `watch` repeats. Its flags are its own.
+    if spec.takes(ArgKind::Look) && !words.is_empty() {
+        let line = joined(&words);
+        if !only_looks(Statement { words, commented })? {
+            return Err(UsageError::BadArgument {
+                command: spec.name,
+                usage: spec.usage(),
+                typed: escape::abbreviated(line.as_bytes()),
+                expected: ArgKind::Look.name(),
+            });
+        }
+        words = vec![Word { bytes: line.into(), quoted: true }];
     }
 
     let mut args = Args::read(spec, words, commented)?;
     let command = (spec.build)(&mut args)?;
     Ok(ParsedCommand { spec, command, effect: args.effect, files: args.files })
+}
+
+/// Returns true if a statement only looks at the cluster, or the error if it is invalid.
+fn only_looks(statement: Statement) -> Result<bool, UsageError> {
+    // Checking the name first keeps `watch watch watch ..` from recursing.
+    let spec = statement.words.first().and_then(spec_named);
+    if spec.is_some_and(|spec| spec.need == Need::Session) {
+        return Ok(false);
+    }
+    let ParsedCommand { command, effect, .. } = parse(statement)?;
+    Ok(effect == Effect::Looks && !matches!(command, Command::Session(_)))
+}
+
+fn spec_named(name: &Word) -> Option<&'static Spec> {
+    str::from_utf8(&name.bytes).ok().and_then(grammar::find)
 }
 
 /// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.

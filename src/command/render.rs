@@ -24,6 +24,7 @@ pub mod text;
 mod tips;
 mod transaction;
 mod verdict;
+pub(crate) mod watch;
 mod writer;
 
 pub(crate) use axis::PlotLayout;

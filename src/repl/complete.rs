@@ -12,7 +12,7 @@ use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::{DiskFault, HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
-use crate::command::grammar::{self, ArgKind, FileFormat, SPECS, Spec};
+use crate::command::grammar::{self, ArgKind, Effect, FileFormat, Need, SPECS, Spec};
 use crate::command::settings::SETTINGS;
 use crate::command::{escape, paths};
 
@@ -80,6 +80,13 @@ enum WordRole {
 pub fn word_at_end(text: &str) -> CursorWord<'_> {
     let Statement { words, start, is_in_quote } = last_statement(text);
     let word = &text[start..];
+    // After `watch NAME`, the words are those of the watched command.
+    let words = match &words[..] {
+        [first, _, ..] if grammar::find(first).is_some_and(|spec| spec.takes(ArgKind::Look)) => {
+            &words[1..]
+        }
+        words => words,
+    };
     let role = match words.split_first() {
         None => WordRole::Command,
         Some((name, before)) => match grammar::find(name) {
@@ -242,6 +249,11 @@ impl CursorWord<'_> {
     fn values(&self, kind: ArgKind, names: &KnownNames) -> Vec<String> {
         match kind {
             ArgKind::Command => to_strings(SPECS.iter().flat_map(Spec::names)),
+            ArgKind::Look => {
+                let looks =
+                    |spec: &&Spec| spec.effect == Effect::Looks && spec.need != Need::Session;
+                to_strings(SPECS.iter().filter(looks).flat_map(Spec::names))
+            }
             ArgKind::Node | ArgKind::Sides if self.word.starts_with('@') => node_roles(&names.keys),
             ArgKind::Node | ArgKind::Sides => names.nodes.clone(),
             ArgKind::NewNode => vec![free_name(&names.nodes)],

@@ -11,7 +11,7 @@ use kvsim_core::types::{ErrorCode, Key};
 
 use super::complete::UsedKeys;
 use super::driver::Driver;
-use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
+use super::{Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark, watch};
 use crate::command::grammar::{
     BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand,
 };
@@ -20,7 +20,7 @@ use crate::command::{
     Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError,
     paths,
 };
-use crate::session::input::Input;
+use crate::session::input::{Input, parse_line};
 use crate::session::progress::{Progress, Report};
 use crate::session::save::{self, SaveTarget};
 use crate::session::{CtrlC, Session};
@@ -200,6 +200,9 @@ impl Console {
                 SessionCommand::Save { path, confirmed } if session.can_save() => {
                     return self.save(session, path.clone(), *confirmed, driver);
                 }
+                SessionCommand::Watch { line } => {
+                    return self.watch(session, line.as_deref(), driver);
+                }
                 SessionCommand::Benchmark { ops }
                     if let Some(simulation) = session.simulation() =>
                 {
@@ -237,6 +240,31 @@ impl Console {
         let target = SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))?;
         self.output.start_spinner("save");
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
+    }
+
+    /// Runs `watch` on the command in `line`, or else on its overview.
+    fn watch(
+        &mut self,
+        session: &mut dyn Session,
+        line: Option<&str>,
+        driver: &mut dyn Driver,
+    ) -> CommandResult {
+        let text = line.unwrap_or("nodes");
+        let input = parse_line(text.as_bytes()).next().expect("the line has a command");
+        let mut parsed = input.parsed.map_err(|refusal| refusal.error)?;
+        self.track_keys(&mut parsed);
+
+        let is_overview = line.is_none();
+        let mut reports = Vec::new();
+        let result = watch::run(session, parsed, is_overview, &mut self.output, &mut reports);
+        // After Ctrl-C the terminal has dropped its part of the typed-ahead input.
+        if result.is_ok()
+            && let Some(editor) = driver.editor()
+        {
+            editor.discard_input().map_err(io::Error::other)?;
+        }
+        self.report(reports, driver)?;
+        result
     }
 
     /// Refuses to write a file in the data directory.

@@ -346,6 +346,7 @@ fn run_tick(
     let mut remaining = Duration::from_micros(micros);
     while remaining > Duration::ZERO && clock.now() < deadline {
         simulation.run_time(remaining.min(SLICE));
+        simulation.report_finished_work();
         remaining = remaining - SLICE;
     }
     let reports = simulation.take_reports();

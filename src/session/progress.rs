@@ -31,6 +31,16 @@ impl Report {
     }
 }
 
+/// Keeps the reports for later.
+impl Progress for Vec<Report> {
+    fn show(&mut self, _: Milestone) {}
+
+    fn report(&mut self, report: Report) -> io::Result<()> {
+        self.push(report);
+        Ok(())
+    }
+}
+
 /// Ignores all progress.
 pub struct NoProgress;
 

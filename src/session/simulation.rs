@@ -66,7 +66,7 @@ pub struct Simulation {
     fresh_config: ClusterConfig,
     directory: Option<DataDir>,
     interrupt: CtrlC,
-    /// The unfinished `advance` entry while the page lets time run: see [`Simulation::run_time`].
+    /// The unfinished `advance` entry of [`Simulation::run_time`], for the page or `watch`.
     running_advance: Option<Entry>,
     /// The title of the recording.
     pub title: String,
@@ -195,14 +195,7 @@ impl Session for Simulation {
             // A `goto` to the present must not count as a change, which would discard the commands
             // that an earlier `goto` has undone.
             Command::Simulator(SimulatorCommand::GoTo { time }) if time == now => {
-                let in_flight = self.cluster().inspect().requests_in_flight();
-                Ok(Response::Advanced {
-                    activity: Vec::new(),
-                    clients: None,
-                    now,
-                    in_flight,
-                    change: self.cluster().inspect().change_under_way(),
-                })
+                Ok(self.present())
             }
             Command::Session(SessionCommand::Reshape { change, confirmed }) => {
                 self.reshape(&change, confirmed, progress)
@@ -422,8 +415,11 @@ impl Simulation {
         );
         cluster.records().amend_narration(narration::command(entry.text()));
         self.running_advance = Some(entry);
+    }
 
-        // If background work has finished, close the entry so that the reports come after it.
+    /// Ends the `advance` of [`Simulation::run_time`] if background work has finished, so that its
+    /// reports need not wait for the next command.
+    pub fn report_finished_work(&mut self) {
         let ended = self.player.take_ended();
         if !ended.is_empty() {
             self.stop_time();
@@ -450,6 +446,28 @@ impl Simulation {
         self.player.cluster.advance(Duration::ZERO);
         self.player.end(&mut entry, None);
         self.push(entry);
+    }
+
+    /// Executes a command that only looks. The journal does not get it, so the `advance` of
+    /// [`Simulation::run_time`] continues. No transaction may be current, because a refused command
+    /// would spoil it behind the journal's back.
+    pub fn look(&mut self, command: Command) -> CommandResult {
+        if let Some(directory) = &self.directory {
+            directory.check_usable()?;
+        }
+        self.player.look(command)
+    }
+
+    /// Returns the response of an `advance` that has nothing to report but the present state.
+    pub fn present(&self) -> Response {
+        let cluster = self.cluster();
+        Response::Advanced {
+            activity: Vec::new(),
+            clients: None,
+            now: cluster.now(),
+            in_flight: cluster.inspect().requests_in_flight(),
+            change: cluster.inspect().change_under_way(),
+        }
     }
 
     /// Returns the live recording.

@@ -257,6 +257,8 @@ pub enum SessionCommand {
     History { limit: usize },
     /// `exit`
     Exit,
+    /// `watch [COMMAND]`. The `line` is one valid command that only looks at the cluster.
+    Watch { line: Option<String> },
     /// `back [N]`
     Back { count: usize },
     /// `redo [N]`. Without a count it returns to the present.
@@ -347,6 +349,7 @@ impl Command {
             | SessionCommand::Timing { .. }
             | SessionCommand::History { .. }
             | SessionCommand::Exit
+            | SessionCommand::Watch { .. }
             | SessionCommand::Demo { .. }
             | SessionCommand::Benchmark { .. } => true,
             SessionCommand::Help { .. }

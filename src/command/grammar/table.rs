@@ -645,6 +645,16 @@ pub static SPECS: &[Spec] = &[
                 duration: args.value(units::duration)?,
             }))
         }),
+    command(Time, "watch", Need::Session, Waits, &[optional("COMMAND", ArgKind::Look)])
+        .brief("let time run, and redraw `nodes` until Ctrl-C")
+        .summary(
+            "Lets time run at the speed of the wall clock until Ctrl-C. Twice a second it redraws \
+             `nodes`, what the clients saw and the latest events, or else a COMMAND that only \
+             looks, as in `watch stats`. It needs a terminal. For `back` and `save` it counts as \
+             one `advance`. On real nodes it just polls.",
+        )
+        .example("clients; kill node1; watch")
+        .build(|args| Ok(Command::Session(SessionCommand::Watch { line: args.optional_text() }))),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
         .summary(

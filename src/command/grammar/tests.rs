@@ -43,6 +43,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Mix => "90/10",
         ArgKind::RingChange => "addnode",
         ArgKind::Operation | ArgKind::Command => "put",
+        ArgKind::Look => "stats",
         ArgKind::Switch => "OFF",
         ArgKind::Failover => "failover",
         ArgKind::Sides => "node1|node2",

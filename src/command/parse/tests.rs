@@ -219,3 +219,8 @@ fn suggested_line_parses() {
         assert!(parsed(&meant).is_ok(), "{typed}: {meant}");
     }
 }
+
+#[test]
+fn nested_watch_does_not_recurse() {
+    assert!(shown(&"watch ".repeat(20_000)).contains("only looks"));
+}

@@ -100,7 +100,10 @@ fn clients_tip(duration: Duration) -> Tip {
         duration + Duration::SECOND
     };
     let wait = duration_literal(wait);
-    Tip::new("clients", format!("clients work only while time passes, so run `advance {wait}`"))
+    Tip::new(
+        "clients",
+        format!("clients work only while time passes, so run `advance {wait}` or `watch`"),
+    )
 }
 
 fn is_killed(node: &NodeResult) -> bool {

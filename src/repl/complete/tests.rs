@@ -32,6 +32,12 @@ fn arguments_complete_by_kind() {
 }
 
 #[test]
+fn watched_command_completes() {
+    assert_eq!(offered("watch s"), ["status", "show", "stats"]);
+    assert_eq!(offered("watch log n"), ["node1", "Node3"]);
+}
+
+#[test]
 fn roles_complete_after_at_sign() {
     assert_eq!(offered("kill @"), ["@leader", "@last", "@primary:apple", "@replica:apple"]);
     assert_eq!(offered("get a --via @primary:ap"), ["@primary:apple"]);

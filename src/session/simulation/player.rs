@@ -226,6 +226,13 @@ impl Player {
         self.cluster.inspect().add_late_replicas(report);
     }
 
+    /// Executes a command that only looks, without an entry.
+    pub fn look(&mut self, command: Command) -> CommandResult {
+        self.roles.run(&mut self.cluster, command, |cluster, command| {
+            command::execute(cluster, command, &mut |_| {})
+        })
+    }
+
     /// Returns the impact of the `command` that has just run.
     fn impact_since(
         &self,

@@ -31,7 +31,7 @@ pub(super) struct Observers {
     pub recorder: Option<Box<Recorder>>,
     /// Present while `explain` runs a request.
     pub storage: Option<Box<StorageTracer>>,
-    /// Present while the prompt runs `advance`.
+    /// Present while the prompt runs `advance` or `watch`.
     pub activity: Option<Box<ActivityLog>>,
     pub history: SimHistory,
     /// Present during a workload that reports per interval.

@@ -80,12 +80,19 @@ impl SessionControl<'_> {
         self.observers.activity = Some(Box::default());
     }
 
-    /// Stops collecting, and summarises what has happened since [`Self::watch_activity`].
-    pub fn take_activity(&mut self) -> Vec<Activity> {
-        match self.observers.activity.take() {
+    /// Summarises what has happened since [`Self::watch_activity`].
+    pub fn activity(&self) -> Vec<Activity> {
+        match &self.observers.activity {
             Some(log) => log.summary(self.world),
             None => Vec::new(),
         }
+    }
+
+    /// Returns the [`Self::activity`], and stops collecting.
+    pub fn take_activity(&mut self) -> Vec<Activity> {
+        let activity = self.activity();
+        self.observers.activity = None;
+        activity
     }
 
     /// Takes the last ring change that finished in the background, with its result.

@@ -487,7 +487,8 @@ fn invalid_name_is_escaped_once() {
 fn help_examples_run_on_new_cluster() {
     let folder = temporary();
     fs::write(folder.path().join("cities.tsv"), "city:1\tShanghai\n").expect("a file");
-    for spec in SPECS {
+    // `watch` needs a terminal, so `prompt.rs` runs its example.
+    for spec in SPECS.iter().filter(|spec| spec.name != "watch") {
         let output = kvsim(folder.path()).args(["-c", spec.example]).output().expect("the program");
         assert_eq!(output.status.code(), Some(0), "{}: {}", spec.example, text(&output.stderr));
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use expectrl::process::unix::WaitStatus;
 use expectrl::session::OsSession;
-use expectrl::{Eof, Expect, Session};
+use expectrl::{Eof, Expect, Regex, Session};
 
 const PROMPT: &str = "kvsim> ";
 const CTRL_C: &str = "\x03";
@@ -614,4 +614,94 @@ fn ctrl_c_stops_kvsim_benchmark() {
     assert_eq!(code, 1);
     assert!(rest.contains("Stopped after 0 of 4 workloads"), "{rest}");
     assert!(!has_scratch(folder.path()));
+}
+
+/// Ends `watch` once `text` is on the screen.
+#[track_caller]
+fn watch_until(terminal: &mut OsSession, text: &str) {
+    see(terminal, text);
+    terminal.send(CTRL_C).expect("a key");
+    see(terminal, "The time is now ");
+}
+
+/// Runs `clock`, and returns the time and the event hash.
+fn clock(terminal: &mut OsSession) -> String {
+    terminal.send("clock\r").expect("keys");
+    let found = terminal.expect(Regex(r"The time is [\d.]+ s, and the event hash is \w{16}"));
+    String::from_utf8_lossy(&found.expect("the time")[0]).into_owned()
+}
+
+#[test]
+fn watch_redraws_and_counts_as_one_advance() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    // These clients end during `watch`, which must not split its `advance`.
+    terminal.send("clients --rate 100 --for 700ms; kill node1\r").expect("keys");
+    see(&mut terminal, "node1 is down");
+    let before = clock(&mut terminal);
+
+    terminal.send("watch\r").expect("keys");
+    see(&mut terminal, "\x1b[Hnode ");
+    see(&mut terminal, "Ctrl-C stops");
+    see(&mut terminal, "goodput");
+    see(&mut terminal, "█");
+    see(&mut terminal, " (leader)");
+    watch_until(&mut terminal, "node2 and node3 suspected node1");
+    see(&mut terminal, "indeterminate");
+    see(&mut terminal, PROMPT);
+    let after = clock(&mut terminal);
+
+    terminal.send("save s.kvsim; back\r").expect("keys");
+    see(&mut terminal, "undone: advance ");
+    assert_eq!(clock(&mut terminal), before);
+    assert_eq!(leave(terminal), 0);
+
+    let script = fs::read_to_string(folder.path().join("s.kvsim")).expect("the script");
+    assert_eq!(script.matches("\nadvance ").count(), 1, "{script}");
+    assert!(!script.contains("\nnodes") && !script.contains("watch"), "{script}");
+    let replay = crate::cli::kvsim(folder.path()).args(["run", "s.kvsim"]).output().expect("a run");
+    assert!(crate::cli::text(&replay.stdout).contains(&after), "{script}");
+}
+
+#[test]
+fn script_continues_after_watch() {
+    let folder = temporary();
+    let example = kvsim::command::grammar::find("watch").expect("a command").example;
+    let commands = format!("{example}; put a 1 --ttl 1s; watch show a --verbose; count");
+    let mut terminal = spawn(folder.path(), &["-c", &commands]);
+    watch_until(&mut terminal, "goodput");
+    watch_until(&mut terminal, "expired");
+    let (rest, code) = rest_of(terminal);
+    assert!(rest.contains(" keys"), "{rest}");
+    assert_eq!(code, 0, "{rest}");
+}
+
+#[test]
+fn refused_watch_changes_nothing() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let before = clock(&mut terminal);
+    terminal.send("watch log node9; begin; watch\r").expect("keys");
+    see(&mut terminal, "KV-E133");
+    see(&mut terminal, "`watch` is not allowed in a transaction");
+    see(&mut terminal, "kvsim t1> ");
+    assert_eq!(clock(&mut terminal), before);
+    assert_eq!(leave(terminal), 0);
+
+    let (output, code) = rest_of(spawn(folder.path(), &["--format", "json", "-c", "watch"]));
+    assert!(output.contains("not allowed in the JSON format"), "{output}");
+    assert_eq!(code, 1);
+}
+
+#[test]
+fn watch_polls_real_nodes() {
+    let folder = temporary();
+    let commands = "watch check; clients --rate 50 --for 1m; watch; clients stop";
+    let mut terminal = spawn(folder.path(), &["--engine", "kvsim", "--nodes", "1", "-c", commands]);
+    see(&mut terminal, "`watch check` is not allowed in a real cluster");
+    see(&mut terminal, "1 of 1 node up");
+    see(&mut terminal, "goodput");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "Waited ");
+    assert_eq!(end_of(terminal), 1);
 }

@@ -166,10 +166,12 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let rings = [r#"{"vnodes":0,"replicas":1}"#, r#"{"vnodes":1,"replicas":8}"#, "{}"];
     assert_eq!(rings.map(|ring| ui.post("/preview", ring)), [400; 3]);
 
-    ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
+    ui.run(
+        "save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark; watch",
+    );
     assert_eq!(
         [ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")],
-        [6, 2, 0]
+        [6, 3, 0]
     );
     assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
 }
