@@ -626,14 +626,6 @@ impl Node {
         self.with_agent(now, |agent, now, random, out| agent.leave(now, random, out));
     }
 
-    /// Records `time` in the WAL, so that the next run's clock starts after it.
-    pub fn note_clock(&mut self, time: Time) {
-        // Safe to ignore an error: a failed WAL refuses every later request.
-        if let Ok(position) = self.local.replica.store().log_clock(time) {
-            self.local.commits.add(Durability::Policy(position), None);
-        }
-    }
-
     /// Stops the node, which loses its hints. Returns their final counts.
     pub fn end(mut self) -> HintCounts {
         self.handoff.hints.lose_all();

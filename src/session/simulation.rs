@@ -405,6 +405,7 @@ impl Simulation {
         };
         let cluster = &mut self.player.cluster;
         cluster.advance_part(cluster.now() + duration);
+        cluster.session().save_clock();
 
         // The entry stands for all calls so far.
         let duration = cluster.now().since(entry.outcome.began);
@@ -442,8 +443,6 @@ impl Simulation {
     /// Ends the `advance` of [`Simulation::run_time`], if there is one.
     pub fn stop_time(&mut self) {
         let Some(mut entry) = self.running_advance.take() else { return };
-        // This final step makes the event hash match a replay's single `advance`.
-        self.player.cluster.advance(Duration::ZERO);
         self.player.end(&mut entry, None);
         self.push(entry);
     }

@@ -96,8 +96,8 @@ pub struct World {
     service_rng: Rng,
     /// Draws the duration of WAL commits.
     disk_rng: Rng,
-    /// The time of the newest clock record in the logs. A reopened cluster resumes after it.
-    pub(crate) clock_logged: Time,
+    /// The time that was last [saved](World::save_clock).
+    clock_saved: Time,
     /// The newest time and term in the logs, if the cluster was reopened from a data directory.
     /// They go into the nodes' random seeds, so that each session draws different numbers.
     pub(crate) reopened_after: Option<(Time, u64)>,
@@ -131,7 +131,7 @@ impl World {
             queue_counts: QueueCounts::default(),
             service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
-            clock_logged: Time(0),
+            clock_saved: Time(0),
             reopened_after: None,
             interrupt,
             dir,

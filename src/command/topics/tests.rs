@@ -57,9 +57,10 @@ fn help_explains_every_kind_of_record() {
         .iter()
         .map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind)
         .collect();
-    assert_eq!(kinds.len(), 13, "{kinds:?}");
-    let others = "segment obsolete compaction synced written lost torn internal term vote epoch \
-                  marker version";
+    assert_eq!(kinds.len(), 12, "{kinds:?}");
+    // A clock record needs a shutdown or a compaction.
+    let others = "clock segment obsolete compaction synced written lost torn internal term vote \
+                  epoch marker version";
     for word in kinds.into_iter().chain(others.split(' ')) {
         assert!(find(word).is_some() || grammar::find(word).is_some(), "{word}");
     }

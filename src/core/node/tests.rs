@@ -695,11 +695,17 @@ fn answer_lists_hinted_replicas() {
     assert_eq!(net.hinted.as_slice(), [NodeId(2)]);
 }
 
+/// Appends a clock record, and asks for its commit.
+fn log_clock(node: &mut Node, time: Time) {
+    let position = node.local.replica.store().log_clock(time).unwrap();
+    node.local.commits.add(Durability::Policy(position), None);
+}
+
 #[test]
 fn restart_resumes_after_noted_time() {
     let mut net = Net::new(1, 1);
     let (now, noted) = (net.now(), net.now().wall + Duration::SECOND);
-    net.node(1).note_clock(noted);
+    log_clock(net.node(1), noted);
     net.collect();
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);

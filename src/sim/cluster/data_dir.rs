@@ -60,6 +60,8 @@ struct ClusterScan {
     /// The newest clock record in any log. A skewed clock has no effect on it.
     clock: Time,
     cache: TopologyCache,
+    /// The time that the previous session saved last, or zero.
+    saved_time: Time,
     /// The contents of the shutdown marker.
     closed: ClosedWals,
     /// The outcome of each log's recovery, by node name.
@@ -81,6 +83,9 @@ impl ClusterDir {
     ) -> Result<ClusterScan, StorageError> {
         let mut scan =
             ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
+        if let Some(text) = self.directory.read_checked_note(Note::Clock)? {
+            scan.saved_time = Time(text.parse().unwrap_or(0));
+        }
 
         // Replay the log in each node directory that has one.
         let mut without_wal = Vec::new();
@@ -429,7 +434,7 @@ fn resume_clock(world: &mut World, scan: &ClusterScan) {
         // A shutdown marker from an earlier release has no time, but the clock records have it.
         None if scan.closed.is_known() => scan.clock,
         // The session did not close cleanly.
-        None => scan.time,
+        None => scan.time.max(scan.saved_time),
     };
     world.now = world.now.max(session_end + Duration::from_micros(1));
 

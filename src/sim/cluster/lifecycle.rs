@@ -1,4 +1,4 @@
-//! Creates and restarts nodes, and persists the virtual time.
+//! Creates and restarts nodes.
 
 use std::sync::Arc;
 
@@ -6,14 +6,11 @@ use kvsim_core::node::{Node, NodeConfig};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache, founding_voters};
 use kvsim_core::storage::store::RecoveredState;
-use kvsim_core::types::{Duration, NodeId};
+use kvsim_core::types::NodeId;
 
 use super::Cluster;
 use crate::api::{Error, RestartReport};
 use crate::world::observation::{Observation, Sink};
-
-/// The least time between two clock records, so that they stay a small part of a log.
-const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Creates a node with an empty log. A founding node gets the cluster's first topology. A node
@@ -129,20 +126,6 @@ impl Cluster {
         let recovered = self.world.start_process(config, cache, &mut self.observers)?;
         self.handle_outputs(id);
         Ok(recovered)
-    }
-
-    /// Writes the virtual time to every log, at most once per interval. The next session resumes
-    /// after that time.
-    pub(crate) fn log_clock(&mut self) {
-        let now = self.world.now;
-        if now.since(self.world.clock_logged) < CLOCK_INTERVAL {
-            return;
-        }
-
-        self.world.clock_logged = now;
-        for id in self.world.hosts.ids_where(|id, _| self.world.is_responsive(id)) {
-            self.with_node(id, |node, _| node.note_clock(now));
-        }
     }
 }
 

@@ -131,6 +131,12 @@ impl SessionControl<'_> {
         self.world.sync_real_disk()
     }
 
+    /// Saves the virtual time in the data directory. Call it before showing anything that depends
+    /// on the time. This does not affect the run.
+    pub fn save_clock(&mut self) {
+        self.world.save_clock();
+    }
+
     /// Replaces the configuration. The ring and the seed must stay as they are.
     ///
     /// A change applies at once to every node that is up, even if paused, and to nodes that start

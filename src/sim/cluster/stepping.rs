@@ -60,7 +60,6 @@ impl Cluster {
         };
         while self.world.queue.has_event_by(until) {
             if self.is_interrupted() {
-                self.log_clock();
                 return;
             }
             self.step();
@@ -69,13 +68,9 @@ impl Cluster {
 
         // No event is left before `until`, but the clock has yet to get there.
         self.advance_part(until);
-        self.log_clock();
     }
 
     /// Advances virtual time to `until`, ignoring interrupts. A time in the past changes nothing.
-    ///
-    /// This splits an [`advance`](Cluster::advance) into parts: any number of calls, followed by
-    /// `advance(Duration::ZERO)`, give the same event hash as a single `advance`.
     #[doc(hidden)]
     pub fn advance_part(&mut self, until: Time) {
         while self.world.queue.has_event_by(until) {

@@ -355,6 +355,20 @@ impl World {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
+    /// Saves the virtual time, at most once per [`CLOCK_INTERVAL`]. Otherwise time would go back to
+    /// the last write if the program is killed, and keys that have expired would return.
+    ///
+    /// The time does not go into the WALs, because that would make the run depend on when it is
+    /// saved.
+    pub(crate) fn save_clock(&mut self) {
+        if self.now.since(self.clock_saved) < CLOCK_INTERVAL {
+            return;
+        }
+        self.clock_saved = self.now;
+        // A failing disk is reported when a WAL needs it.
+        let _ = self.dir.directory.write_checked_note(Note::Clock, &self.now.0.to_string());
+    }
+
     /// Writes the shutdown marker, with the time. The cluster must write nothing afterwards.
     pub(crate) fn note_closed(&self) {
         // Without nodes there is nothing to resume.
@@ -371,3 +385,6 @@ impl World {
         self.dir.directory.note_closed(&wals, Some(self.now));
     }
 }
+
+/// The least virtual time between two saves of the clock, each of which costs an fsync.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,5 @@
-//! The summary of `advance` stays short. Its wording is in the golden script `advance_reports`.
+//! `advance` does not change the run, and its summary stays short. The wording is in the golden
+//! script `advance_reports`.
 
 use super::{json, run, text};
 
@@ -6,6 +7,23 @@ use super::{json, run, text};
 fn summary(commands: &str, nodes: &str) -> Vec<String> {
     let output = text(&run(commands, &["--nodes", nodes, "--vnodes", "4"]).stdout);
     output.lines().filter(|line| line.starts_with("  ")).map(str::to_owned).collect()
+}
+
+#[test]
+fn split_advance_gives_the_same_run() {
+    for start in ["put a 1", "clients --rate 200; kill node2", "config capacity 50; clients 9"] {
+        let [whole, parts, uneven] = [
+            "advance 3s; ".to_owned(),
+            "advance 100ms; ".repeat(30),
+            "advance 7ms; goto 1s; advance 3s; goto 3s; ".to_owned(),
+        ]
+        .map(|advances| {
+            let (replies, _) = json(&format!("{start}; {advances}goto 4s; clock"), &[]);
+            replies.into_iter().skip_while(|reply| reply["command"] != "clock").collect::<Vec<_>>()
+        });
+        assert_eq!(whole[0]["virtual_us"], 4_000_000);
+        assert_eq!((&whole, &whole), (&parts, &uneven));
+    }
 }
 
 #[test]

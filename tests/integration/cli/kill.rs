@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -12,6 +12,7 @@ use kvsim_core::types::rng::Rng;
 
 use crate::cities::cities;
 use crate::cli::directory::on_directory;
+use crate::cli::exit::spawn;
 use crate::cli::{kvsim, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system
@@ -23,6 +24,30 @@ const KILLS: usize = 5;
 /// What a first start makes, in this order.
 const MADE: [&str; 8] =
     ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];
+
+#[test]
+fn expired_key_stays_expired_after_sigkill() {
+    for wait in [
+        "advance 3s",
+        "pause node1; pause node2; pause node3; advance 3s",
+        "step 2000",
+        "kill node2; kill node3; get apple; get apple; get apple",
+    ] {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let flags = ["--data-dir", "d", "--format", "json"];
+        let mut child = spawn(folder.path(), &flags);
+        let input = child.stdin.as_mut().expect("its input");
+        writeln!(input, "put apple red --ttl 2s; {wait}; clock").expect("a line");
+        let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
+        assert!(output.any(|line| parsed(&line.expect("text"))["command"] == "clock"));
+        child.kill().expect("a signal");
+        child.wait().expect("its end");
+
+        let found = kvsim(folder.path()).args(flags).args(["-c", "get apple"]).output();
+        let reply = parsed(&text(&found.expect("the program").stdout));
+        assert!(reply["ok"] == true && reply["value"].is_null(), "{reply}");
+    }
+}
 
 #[test]
 #[ignore = "slow"]

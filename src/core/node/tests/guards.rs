@@ -374,7 +374,7 @@ fn scan_asks_again_after_an_empty_page() {
 fn commit_reads_the_clock_after_the_disk() {
     let mut net = Net::new(1, 1);
     let (now, disk) = (net.now(), Arc::clone(&net.process_disks[&NodeId(1)]));
-    net.node(1).note_clock(now.wall);
+    log_clock(net.node(1), now.wall);
     net.node(1).begin_commit().unwrap();
     let before = disk.steps();
     let mut at_reading = before;

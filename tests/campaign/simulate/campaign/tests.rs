@@ -311,16 +311,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "432c536a0499bfa6",
-    "f89cffb6f61f01bb",
-    "123680181d747cbd",
-    "709d471de524c3f1",
-    "57c154c28604aaa3",
-    "b8451f48bd3c715e",
-    "eb8573b19e444631",
-    "010d0bb9e2674371",
-    "8eac0e02a6a5e37c",
-    "562fc5d04e4fefcf",
+    "35b312392d09348e",
+    "d5c4d32154812ad5",
+    "b5a6cb2f2b97a1d8",
+    "f9f99f1754933a80",
+    "d2abf3b3dfdfc4f3",
+    "7394d071e6b2b066",
+    "61b56890c276f0ba",
+    "bdd0ae85d7db3bf7",
+    "f4efbea936154dee",
+    "58fd072c452b94c4",
 ];
 
 #[test]
