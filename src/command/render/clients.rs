@@ -175,7 +175,7 @@ fn lost_updates(out: &mut TextWriter, increments: Increments) {
     let Increments { acknowledged, indeterminate, rise } = increments;
     let Some(rise) = rise else {
         return out.line(
-            "Lost updates are unknown, because a counter's newest value is on a node that is down.",
+            "Lost updates are unknown, because the counters were cleared or cannot be read.",
         );
     };
     // Each indeterminate increment may have taken effect or not.

@@ -3,7 +3,7 @@
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::workload::KEY_PREFIX;
-use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport, is_client_key};
+use kvsim_sim::api::{AdminResult, DiskFault, Fault, Preset, WriteReport, is_client_key};
 
 use super::ring::MAX_TOKENS;
 use crate::command::numbers::duration_literal;
@@ -60,11 +60,13 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             Some(Tip::new("kill zone", text))
         }
         Response::ClientsStarted { options, .. } => Some(clients_tip(options.duration)),
-        // The report has `stale` only if the cluster is simulated, and `busiest` only if its nodes
-        // have a capacity.
-        Response::ClientsEnded(report)
-            if report.stale.is_some() && report.total.busiest.is_none() =>
-        {
+        Response::ClientsEnded(report) if report.options.preset == Some(Preset::Counter) => {
+            let text = "`help update` explains lost updates, and `--workload incr` avoids them";
+            Some(Tip::new("counter", text))
+        }
+        // The report has `stale` only if the cluster is simulated, and `drops` only if its nodes
+        // had a capacity.
+        Response::ClientsEnded(report) if report.stale.is_some() && report.drops.is_none() => {
             let text = "nodes never get busy until you limit them, as with `config capacity 1000`";
             Some(Tip::new("capacity", text))
         }

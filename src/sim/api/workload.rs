@@ -91,6 +91,8 @@ pub struct WorkloadRequest {
     /// True while its next attempt is a get. Some workloads write by read-modify-write, which
     /// begins with a get.
     reads_next: bool,
+    /// True if that get has just succeeded. The write that follows belongs to the same attempt.
+    has_just_read: bool,
     /// Under [`Preset::Counter`], the number that this get has returned.
     counter: i64,
     arrived: Duration,
@@ -240,6 +242,7 @@ impl Workload {
             is_write,
             probe,
             reads_next,
+            has_just_read: false,
             counter: 0,
             arrived,
             retries: 0,
@@ -250,7 +253,9 @@ impl Workload {
 
     /// Returns the key and the action of a request's next attempt.
     pub fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
-        self.timeline.on_attempt();
+        if !request.has_just_read {
+            self.timeline.on_attempt();
+        }
         let key = self.key_name(request.key);
         if request.reads_next {
             return (key, KeyAction::Get);
@@ -311,6 +316,7 @@ impl Workload {
                     request.counter = read.value.as_deref().and_then(parse_integer).unwrap_or(0);
                 }
                 request.reads_next = false;
+                request.has_just_read = true;
                 return Some((request, Duration::ZERO));
             }
             Ok(report) => {
@@ -325,6 +331,7 @@ impl Workload {
         if error.is_indeterminate() {
             self.indeterminate_attempts += 1;
         }
+        request.has_just_read = false;
         request.was_unanswered |= error.is_unanswered();
         if request.retries < self.options.retries && !self.is_stopped && self.try_pay_for_retry() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).

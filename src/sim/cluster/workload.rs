@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time};
+use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
 use self::key_set::KeySet;
 use super::observers::Observers;
@@ -142,6 +142,7 @@ impl WorkloadState {
             scheduled_turns: 0,
             stale_reads: 0,
             write_backs: 0,
+            cleared_before: world.topology.record().cleared_before,
             queues_at_start: world.queue_counts(),
             interval_timer: None,
             work_at_start: WorkDone::capture(world),
@@ -320,7 +321,10 @@ impl WorkloadState {
 
         let mut report = clients.workload.report(took);
         report.stale = Some(clients.stale_reads);
-        if let Some(increments) = &mut report.increments {
+        let was_cleared = world.topology.record().cleared_before != clients.cleared_before;
+        if let Some(increments) = &mut report.increments
+            && !was_cleared
+        {
             increments.rise = counters::sum(world, &observers.checkers.acks, &clients.workload);
         }
         let (before, after) = (clients.queues_at_start, world.queue_counts());
@@ -362,6 +366,8 @@ struct SimulatedClients {
     stale_reads: u64,
     /// The number of puts that read repair has sent.
     write_backs: u64,
+    /// The version of the last `clear --data` before the run.
+    cleared_before: Version,
     queues_at_start: QueueCounts,
     /// The report divides the run into intervals. This event ends the present one.
     interval_timer: Option<EventId>,

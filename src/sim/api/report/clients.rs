@@ -213,8 +213,8 @@ pub struct Increments {
     pub acknowledged: u64,
     /// The attempts that may or may not have taken effect, even if a retry was acknowledged.
     pub indeterminate: u64,
-    /// The sum of the counters at the end; each began at 0. It is `None` if the newest value of a
-    /// counter cannot be read, because nodes are down.
+    /// The sum of the counters at the end; each began at 0. It is `None` if they were cleared, or
+    /// if the newest value of one cannot be read.
     pub rise: Option<u64>,
 }
 
