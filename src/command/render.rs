@@ -28,7 +28,7 @@ pub(crate) mod watch;
 mod writer;
 
 pub(crate) use axis::PlotLayout;
-pub(crate) use clients::{clients_with_plots, frequent_error};
+pub(crate) use clients::{clients_sample, clients_with_plots, frequent_error};
 pub use explain::diagram;
 pub(crate) use explain::{is_same_loss, participants};
 pub(crate) use findings::Column;

@@ -36,7 +36,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("partition", &["split", "cut", "isolate"]),
     ("heal", &["fix", "mend", "reconnect"]),
     ("advance", &["sleep", "tick"]),
-    ("clients", &["load-test", "workload", "stress"]),
+    ("clients", &["traffic", "load-test", "workload", "stress"]),
     ("check", &["verify", "validate"]),
     ("demo", &["tutorial", "tour"]),
     ("help", &["man"]),

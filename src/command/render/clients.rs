@@ -51,7 +51,7 @@ pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
 }
 
 /// Returns a line such as `Clients: 68 successes per second, 32.0% errors, p99 2.4 ms.`
-pub(super) fn sample(sample: &ClientsSample) -> String {
+pub(crate) fn clients_sample(sample: &ClientsSample) -> String {
     let ended = sample.successes + sample.failures;
     if ended == 0 {
         return "Clients: no request ended.".to_owned();

@@ -45,7 +45,7 @@ fn waited(duration: Duration, sample: Option<&ClientsSample>) -> Findings {
     let fields = vec![("took_us", duration.as_micros().into())];
     let mut findings = line(format!("Waited {}.", timespan(duration)), fields);
     if let Some(sample) = sample {
-        findings.remarks.push(super::clients::sample(sample));
+        findings.remarks.push(super::clients_sample(sample));
         findings.fields.push(("clients", serde_json::json!(sample)));
     }
     findings

@@ -129,7 +129,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Advanced { activity, clients, now, change, in_flight } => {
             activity::list(out, activity);
             if let Some(sample) = clients {
-                out.line(&clients::sample(sample));
+                out.line(&clients::clients_sample(sample));
             }
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());

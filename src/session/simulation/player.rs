@@ -18,7 +18,7 @@ use std::iter;
 use std::path::Path;
 use std::rc::Rc;
 
-use kvsim_core::types::{ErrorCode, Level, Time};
+use kvsim_core::types::{Duration, ErrorCode, Level, Time};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -30,7 +30,8 @@ use crate::command::files::OpenFn;
 use crate::command::grammar::{
     BulkCommand, DataCommand, SessionCommand, SimulatorCommand, TransactionCommand,
 };
-use crate::command::numbers::plural;
+use crate::command::numbers::{plural, timespan};
+use crate::command::render::clients_sample;
 use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::settings;
 use crate::command::{
@@ -170,6 +171,8 @@ impl Player {
             was_spoiled: self.cluster.transactions().failed_step().is_some(),
         };
 
+        // Drop what the clients saw during earlier commands.
+        self.cluster.clients().take_sample();
         let (mut result, effect) = match command {
             Command::Session(SessionCommand::CheckHistory) => {
                 let has_clients = self.cluster.inspect().workload().is_running();
@@ -207,6 +210,10 @@ impl Player {
             self.report_ended();
         }
 
+        if !entry.is_quiet() {
+            self.note_clients(entry.outcome.began);
+        }
+
         // A command that `goto` has stopped has no response to record.
         let response = if is_stopped_by_goto { None } else { Some(&result) };
         self.end(entry, response);
@@ -233,6 +240,17 @@ impl Player {
         self.roles.run(&mut self.cluster, command, |cluster, command| {
             command::execute(cluster, command, &mut |_| {})
         })
+    }
+
+    /// Says what the clients saw during a long command, such as a join in an overload. After an
+    /// `advance` nothing is left to say, because it has taken the sample.
+    fn note_clients(&mut self, began: Time) {
+        let Some(sample) = self.cluster.clients().take_sample() else { return };
+        let took = self.cluster.now().since(began);
+        if took >= LONG_COMMAND {
+            let note = format!("{} passed. {}", timespan(took), clients_sample(&sample));
+            self.reports.push(Report::Note(note));
+        }
     }
 
     /// Returns the impact of the `command` that has just run.
@@ -498,6 +516,8 @@ fn digest(result: &CommandResult) -> ResultDigest {
     ResultDigest { has_failed: !response.ok(), code: None, values: hasher.finish() }
 }
 
+/// Most commands take milliseconds, and a request that times out takes a second by default.
+const LONG_COMMAND: Duration = Duration::from_secs(2);
 /// Of the background requests that end during one command, this many are always shown. Puts beyond
 /// them are only counted.
 const MAX_SHOWN_REQUESTS: usize = 3;

@@ -405,7 +405,7 @@ impl WorkDone {
     fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
         world.config.capacity?;
 
-        // `max_by` takes the last of equal nodes, so the order is reversed to get the first.
+        // `max_by_key` takes the last of equal nodes, so the order is reversed to get the first.
         let nodes = world.hosts.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
             let busy = host.queue.busy_time(world.now) - before;
@@ -416,7 +416,8 @@ impl WorkDone {
                 queue: host.queue.len() as u64,
             }
         });
-        nodes.max_by(|a, b| a.utilisation.total_cmp(&b.utilisation).then(a.queue.cmp(&b.queue)))
+        // In an overload many nodes are 100.0% busy, and only their queues tell them apart.
+        nodes.max_by_key(|node| ((node.utilisation * 1_000.0).round() as u64, node.queue))
     }
 }
 

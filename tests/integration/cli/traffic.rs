@@ -188,6 +188,24 @@ fn late_joiner_can_be_the_busiest() {
 }
 
 #[test]
+fn longest_queue_decides_among_saturated_nodes() {
+    let replies = replies(&format!("{OVERLOAD} --for 20s; advance 20s; nodes"), &[]);
+    let nodes = of(&replies, "nodes")[0]["nodes"].as_array().unwrap();
+    let longest = nodes.iter().max_by_key(|node| count(&node["queue"])).unwrap();
+    assert_eq!(reports(&replies)[0]["total"]["busiest"]["node"], longest["id"]);
+}
+
+#[test]
+fn long_command_says_what_clients_saw() {
+    let notes = |command| text(&run(&format!("{OVERLOAD}; {command}"), &[]).stderr);
+    let slow = notes("advance 2s; addnode x");
+    assert!(slow.contains(" s passed. Clients: 0 successes per second, 100% errors"), "{slow}");
+    for quick in ["put a 1", "advance 2s"] {
+        assert!(!notes(quick).contains("Clients:"), "{quick}");
+    }
+}
+
+#[test]
 fn timeouts_have_no_latency() {
     let (replies, _) = json("kill node1; kill node2; clients 2 --for 1s; advance 3s", &[]);
     for operation in reports(&replies)[0]["operations"].as_array().unwrap() {
