@@ -137,6 +137,13 @@ impl<'a> Hints<'a> {
                 self.wait(&[])
             ),
             Error::LeavingNodeSuspect { .. } => format!("{}, then try again", self.wait(&[])),
+            Error::LastCopy { .. }
+                if let Target::Simulator(obstacles) = &self.target
+                    && obstacles.has_clients =>
+            {
+                "add another node first, or delete the keys with `clients stop; clear --data --yes`"
+                    .to_owned()
+            }
             Error::LastCopy { .. } => "add another node first, or delete the keys".to_owned(),
             Error::NoVoterStays { .. } => "add a node first".to_owned(),
             Error::NoLeader(reason) | Error::ChangeHasNoLeader { reason, .. } => {

@@ -160,7 +160,7 @@ impl<'a> Inspector<'a> {
 
     /// Returns everything that can keep a request or a ring change from succeeding.
     pub fn obstacles(&self) -> Obstacles {
-        self.world.obstacles()
+        self.world.obstacles(self.workload.is_running())
     }
 
     /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the

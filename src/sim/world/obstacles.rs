@@ -9,7 +9,7 @@ use super::World;
 use crate::api::{NodeObstacles, Obstacles};
 
 impl World {
-    pub(crate) fn obstacles(&self) -> Obstacles {
+    pub(crate) fn obstacles(&self, has_clients: bool) -> Obstacles {
         let missing_voters = self.missing_voters();
         let given_up = self.hosts.given_up();
         let partitioned_nodes: BTreeSet<NodeId> =
@@ -34,6 +34,7 @@ impl World {
             }
         });
         Obstacles {
+            has_clients,
             nodes: nodes.collect(),
             has_faults: !self.faults.are_off(&self.network),
             has_network_fault: !self.network.is_reliable(),

@@ -572,6 +572,8 @@ fn e302_addnode_or_delete_allows_removal() {
     let failing = "put a 1; removenode node2; removenode node3; removenode node1";
     advised(failing, "KV-E302", "add another node first", "addnode node4; removenode node1");
     advised(failing, "KV-E302", "delete the keys", "del a; removenode node1");
+    let with_clients = "config nodes 1; clients; removenode node1";
+    retried(with_clients, "KV-E302", "clients stop; clear --data --yes");
 }
 
 #[test]

@@ -15,6 +15,8 @@ pub struct Obstacles {
     pub has_slow_network: bool,
     /// True if a node's queue has delayed or dropped requests.
     pub is_overloaded: bool,
+    /// True if simulated clients are running.
+    pub has_clients: bool,
     /// The timeout of a request.
     pub timeout: Duration,
 }
