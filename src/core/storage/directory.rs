@@ -121,11 +121,21 @@ named_enum! {
 }
 
 impl Note {
-    /// Returns the file's contents, or an empty string if it does not exist.
+    /// Returns the file's contents, or an empty string if it does not exist. Fails with E103 if
+    /// the file is too large to be kvsim's.
     pub fn read(self, disk: &dyn Disk) -> Result<String, StorageError> {
         let name = self.name();
         let exists = disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
-        if exists { read_text(disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
+        if !exists {
+            return Ok(String::new());
+        }
+
+        // A session copies each file before it replaces it, which could fill the disk.
+        let size = disk.open(name).and_then(|file| file.size());
+        if size.is_ok_and(|size| size > MAX_NOTE_BYTES) {
+            return Err(StorageError::Foreign { file: name.to_owned() });
+        }
+        read_text(disk, name, MAX_NOTE_BYTES)
     }
 
     /// Replaces the file's contents atomically and durably.
@@ -714,7 +724,7 @@ const FORMAT_VERSION: u32 = 2;
 const ZONES_VERSION: u32 = 3;
 /// The suffix of a file that is being written.
 const TEMPORARY: &str = ".tmp";
-/// The read limit for a metadata file: enough for one line per node in the largest cluster.
+/// The size limit of a metadata file: enough for one line per node in the largest cluster.
 const MAX_NOTE_BYTES: u64 = 1 << 20;
 /// The read limit for FORMAT.
 const MAX_FORMAT_BYTES: u64 = 4_096;

@@ -647,3 +647,16 @@ fn os_metadata_files_are_ignored() {
     assert!(folder.path().join("d/.DS_Store").exists());
     assert!(!folder.path().join("d/node3").exists());
 }
+
+#[test]
+fn oversized_metadata_file_is_refused() {
+    for name in ["_CLOCK", "_CLOSED", "_MARKS"] {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let open = || kvsim(folder.path()).args(["--data-dir", "d", "-c", "advance 1s"]).output();
+        assert!(open().expect("the program").status.success());
+
+        fs::write(folder.path().join("d").join(name), vec![0; 2 << 20]).expect("a file");
+        let said = text(&open().expect("the program").stderr);
+        assert!(said.contains("KV-E103") && said.contains(name), "{said}");
+    }
+}
