@@ -1,16 +1,15 @@
 //! `stats`, and the words for the state of a node or a ring change that other commands share.
 
 use kvsim_sim::api::summary::saturating_sum;
-use kvsim_sim::api::{
-    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, stage_name,
-};
+use kvsim_sim::api::{ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport};
 
 use super::{TextWriter, TimeBase};
 use crate::command::numbers::{bytes, counted, grouped, share};
 
 pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWay>) {
     if let Some(ChangeUnderWay { stage, percent, what }) = change {
-        out.line(&format!("A ring change is {percent}% done ({}): {what}.", stage_name(*stage)));
+        let stage = stage.map(|stage| format!(" ({})", stage.name())).unwrap_or_default();
+        out.line(&format!("A ring change is {percent}% done{stage}: {what}."));
     }
 }
 
