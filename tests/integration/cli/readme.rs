@@ -188,19 +188,22 @@ fn in_a_shell(line: &str, folder: &Path) -> String {
 fn session(start: &str, transcript: &str) -> String {
     let flags = start.strip_prefix("$ kvsim ").expect("how the session begins");
     let mut played = format!("{start}\n");
-    let mut commands: Vec<&str> = Vec::new();
-    let mut printed = 0;
-    for command in transcript.lines().filter_map(|line| line.strip_prefix("kvsim> ")) {
-        commands.push(command);
-        // Runs all up to here: equal commands print equal bytes, so what is new is this command's.
-        let output = Command::new(env!("CARGO_BIN_EXE_kvsim"))
-            .args(flags.split(' '))
-            .args(["-c", &commands.join("; ")])
-            .output()
-            .expect("the program");
-        let text = String::from_utf8(output.stdout).expect("text");
-        played.push_str(&format!("kvsim> {command}\n{}", &text[printed..]));
-        printed = text.len();
+    let commands: Vec<&str> =
+        transcript.lines().filter_map(|line| line.strip_prefix("kvsim> ")).collect();
+
+    // `clock` changes nothing, and its line separates the outputs. What the end of the session
+    // prints comes after the last one.
+    let script: String = commands.iter().map(|command| format!("{command}; clock; ")).collect();
+    let output = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+        .args(flags.split(' '))
+        .args(["-c", &script])
+        .output()
+        .expect("the program");
+    let text = String::from_utf8(output.stdout).expect("text");
+    let mut lines = text.split_inclusive('\n');
+    for command in commands {
+        played.push_str(&format!("kvsim> {command}\n"));
+        played.extend(lines.by_ref().take_while(|line| !line.contains(", and the event hash is ")));
     }
     played
 }
