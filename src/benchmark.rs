@@ -24,7 +24,6 @@
 //! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
 //! `tests/integration/embedded/durability.rs` that counted writes reach the files.
 
-mod curves;
 mod dataset;
 mod embedded;
 mod flags;
@@ -38,7 +37,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub use flags::{BenchWorkload, Curve, Flags, Format, Settings, Target};
+pub use flags::{BenchWorkload, Flags, Format, Settings, Target};
 use indicatif::ProgressBar;
 use kvsim_sim::api::Error;
 use tempfile::TempDir;

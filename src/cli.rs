@@ -24,7 +24,7 @@ use clap::{
 };
 use clap_complete::Shell;
 use kvsim_core::types::MAX_NODES;
-use kvsim_sim::api::{Capacity, ClusterConfig};
+use kvsim_sim::api::ClusterConfig;
 
 pub use self::run::print_error;
 use self::shared::{
@@ -104,7 +104,9 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     }
 
     let defaults = match &cli.action {
-        Some(CliCommand::Benchmark { flags, .. }) => benchmark_defaults(flags.curve),
+        Some(CliCommand::Benchmark { .. }) => {
+            ClusterConfig { nodes: benchmark::Settings::DEFAULT_NODES, ..settings::defaults() }
+        }
         _ => settings::defaults(),
     };
     let config = given.apply(&defaults).map_err(|conflict| invalid(conflict.describe("--")))?;
@@ -112,16 +114,6 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     cli.shared.config = ClusterConfig { recover_prefix, ..config };
     cli.shared.settings = given;
     Ok(cli)
-}
-
-fn benchmark_defaults(curve: Option<benchmark::Curve>) -> ClusterConfig {
-    let nodes = match curve {
-        Some(benchmark::Curve::Nodes) => benchmark::Curve::DEFAULT_MAX_NODES,
-        _ => benchmark::Settings::DEFAULT_NODES,
-    };
-    // A curve needs nodes with a limited capacity.
-    let capacity = curve.map(|_| Capacity::new(benchmark::Curve::DEFAULT_CAPACITY));
-    ClusterConfig { nodes, capacity, ..settings::defaults() }
 }
 
 fn invalid(problem: String) -> clap::Error {
@@ -347,8 +339,6 @@ enum CliCommand {
         #[command(flatten)]
         format: FormatFlag,
         #[command(flatten)]
-        save: SaveFlag,
-        #[command(flatten)]
         engines: EngineFlags,
         #[command(flatten)]
         connection: ConnectFlags,
@@ -424,8 +414,8 @@ impl CliCommand {
             Self::Demo { save, .. } => SharedFlags { save, ..none },
             Self::Lesson { format, trust, save, .. } => SharedFlags { format, trust, save, ..none },
             Self::Ui { storage, trust, save, .. } => SharedFlags { storage, trust, save, ..none },
-            Self::Benchmark { format, save, engines, connection, .. } => {
-                SharedFlags { format, save, engines, connection, ..none }
+            Self::Benchmark { format, engines, connection, .. } => {
+                SharedFlags { format, engines, connection, ..none }
             }
             Self::Node { storage, .. } => SharedFlags { storage, ..none },
             Self::Client { format, bail, trust, .. } => SharedFlags { format, bail, trust, ..none },
@@ -442,11 +432,6 @@ impl CliCommand {
 fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
-        "save" => flag.help("With `--curve`, save it as a page (.html) or a picture (.svg)"),
-        "capacity" => flag.help(
-            "Requests that each simulated node serves per second [default: off, or 1000 with \
-             `--curve`]",
-        ),
         "engine" => flag.help(
             "Measure a new cluster of this store instead, with fixed workloads on 1,000 keys. With \
              this or `--connect`, only `--ops` shapes the load",
@@ -576,21 +561,8 @@ impl Cli {
 
     /// Checks the flags of `kvsim benchmark`.
     fn check_benchmark(&self, flags: &benchmark::Flags) -> Result<(), String> {
-        let SharedFlags { config, save, format, .. } = &self.shared;
         if self.shared.has_engine_or_connect() {
             return self.check_real_benchmark();
-        }
-
-        if flags.curve.is_some() {
-            let min_capacity = benchmark::Curve::MIN_CAPACITY;
-            if config.capacity.is_none_or(|capacity| capacity.rate < min_capacity) {
-                return Err(format!("`--curve` requires a `--capacity` from {min_capacity} to 1M"));
-            }
-            if format.value == benchmark::Format::Csv {
-                return Err("`--curve` supports `--format json`, but not `--format csv`".into());
-            }
-        } else if save.value.is_some() {
-            return Err("`benchmark` takes `--save` only with `--curve`".into());
         }
 
         self.shared.benchmark(flags).validate().map_err(|error| {

@@ -55,7 +55,7 @@ pub enum PageData<'a> {
     },
     /// The page shows real nodes, read-only.
     Watch,
-    /// The page shows a benchmark curve, or the verdict on a history.
+    /// The page shows the result of a sweep, or the verdict on a history.
     Findings(&'a FindingsPage),
 }
 

@@ -59,7 +59,7 @@ pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
 use self::script::Batch;
-pub(crate) use self::standalone::{run_balance, run_curve};
+pub(crate) use self::standalone::run_balance;
 use self::status::Flow;
 pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::ui::run_ui;

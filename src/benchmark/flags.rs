@@ -22,10 +22,6 @@ pub struct Flags {
     #[arg(long, conflicts_with = "workloads")]
     pub all: bool,
 
-    /// Plot how simulated nodes with limited capacity scale, instead of running workloads
-    #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads"])]
-    pub curve: Option<Curve>,
-
     /// Operations per workload [default: as many as fit in one second]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: Option<u64>,
@@ -98,17 +94,6 @@ named_enum! {
         Simulated = "simulated",
         /// The library's embedded store, with real files.
         Library = "library",
-    }
-}
-
-named_enum! {
-    /// The curve that `--curve` measures on the simulated cluster.
-    #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Curve {
-        /// Throughput against the number of nodes, up to `--nodes` (default: 48)
-        Nodes = "nodes",
-        /// Latency against the offered load
-        Load = "load",
     }
 }
 
@@ -222,7 +207,7 @@ impl Settings {
         }
 
         let replicas = self.replicas();
-        let needed = self.replicas_needed(replicas);
+        let needed = self.read_quorum().max(self.write_quorum());
         if needed > replicas {
             let problem = format!(
                 "the consistency level needs {needed} replicas, but each key has {replicas}"
@@ -259,12 +244,6 @@ impl Settings {
     pub fn write_quorum(&self) -> usize {
         self.cluster.levels.write.need(self.replicas())
     }
-
-    /// Returns the larger of the read and write quorums for the given number of `replicas`.
-    pub fn replicas_needed(&self, replicas: usize) -> usize {
-        let levels = self.cluster.levels;
-        levels.read.need(replicas).max(levels.write.need(replicas))
-    }
 }
 
 fn value_size(text: &str) -> Result<usize, String> {
@@ -280,11 +259,8 @@ Each workload runs on a temporary cluster, so your data is not touched. The simu
 the one that the prompt uses, and the library is `KeyValueStore` with real files. Times are \
 wall-clock times. Half of the operations take at most p50, and 99% take at most p99.
 
-`--curve` uses simulated time and sends half puts, half gets. A put goes to all its replicas, so \
-more nodes help little until they outnumber the replicas. Each row of `--curve load` sends up to \
-10,000 requests, and an overloaded cluster would get slower still in a longer run.
-
-See `kvsim guide speed` for the method, and `kvsim guide experiments` for the limits of the model.";
+See `kvsim guide speed` for the method. To measure the simulated nodes in virtual time, use \
+`kvsim sweep`.";
 
 const DEFAULT_WORKLOADS: [BenchWorkload; 3] =
     [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];

@@ -73,14 +73,7 @@ fn run_subcommand(
             let ops = flags.ops.map(|ops| ops.to_string()).unwrap_or_default();
             run_session(shared, &options(LineSource::Text(format!("benchmark {ops}"))))?
         }
-        CliCommand::Benchmark { flags, .. } => {
-            let settings = shared.benchmark(&flags);
-            let save = shared.save.value.as_deref();
-            match flags.curve {
-                Some(curve) => repl::run_curve(curve, &settings, save, format)?,
-                None => benchmark(&settings),
-            }
-        }
+        CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
         CliCommand::Node { flags, .. } => {
             node::run(&shared.node(flags))?;
             SessionStatus::Done

@@ -1,4 +1,4 @@
-//! A result with a table and a plot, such as a benchmark curve. Text, JSON, SVG and the page are
+//! A result with a table and a plot, such as that of a sweep. Text, JSON, SVG and the page are
 //! all rendered from it.
 
 use serde_json::Value;

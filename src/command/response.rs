@@ -33,7 +33,7 @@ pub enum Response {
     Planned(RingPlan),
     /// `balance`
     Balance(BalanceReport),
-    /// `benchmark --curve`, and the benchmarks and comparisons of real engines
+    /// `sweep`, and the benchmarks and comparisons of real engines
     #[serde(skip)]
     Findings(Box<super::findings::Findings>),
     /// `explain` for a put, get, incr or commit. `put` is the value written. For a commit, `key` is

@@ -2,7 +2,7 @@
 //!
 //! A [`SaveTarget`] is created first, so that a bad path fails before any work is done. One of its
 //! `write` methods then saves a session, its script, its history (the operations that clients
-//! saw), or findings (a command's result, such as a benchmark curve).
+//! saw), or findings (a command's result, such as that of a sweep).
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -151,7 +151,7 @@ impl SaveTarget {
         self.write_text(&history::write(recorded, format), hint, notes)
     }
 
-    /// Like [`SaveTarget::from_flag`], for a benchmark curve.
+    /// Like [`SaveTarget::from_flag`], for the result of a sweep.
     pub fn for_findings(
         path: &Path,
         confirm: fn(&str) -> bool,

@@ -198,60 +198,7 @@ fn oversized_data_is_refused() {
 }
 
 #[test]
-fn curve_follows_both_consistency_levels() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = benchmark(folder.path(), "--curve nodes --nodes 3 --capacity 100 --read three");
-    let curve = text(&output.stdout);
-    let mut sizes = curve.lines().filter_map(|line| line.split_whitespace().next());
-    assert!(!sizes.any(|nodes| nodes == "2"), "two nodes cannot serve a read:\n{curve}");
-    assert!(curve.contains("three for reads and quorum for writes"), "{curve}");
-}
-
-/// Curves are in virtual time, so their figures can be checked. Half of the requests ask two
-/// replicas, and half three.
-#[test]
-#[ignore = "slow"]
-fn curves_follow_from_the_capacity() {
-    let folder = tempfile::tempdir().unwrap();
-    let column = |arguments: &str, field: &str| -> Vec<f64> {
-        let output = benchmark(folder.path(), &format!("--format json --capacity 500 {arguments}"));
-        parsed(&text(&output.stdout))["rows"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|row| row[field].as_f64().unwrap())
-            .collect()
-    };
-    let goodput = column("--curve nodes --nodes 12 --save nodes.svg", "goodput");
-    assert_eq!(goodput.len(), 5);
-    for (found, expected) in goodput.iter().zip([500.0, 500.0, 600.0, 1_200.0, 2_400.0]) {
-        assert!((0.8 * expected..1.01 * expected).contains(found), "{goodput:?}");
-    }
-    assert!(
-        fs::read_to_string(folder.path().join("nodes.svg"))
-            .unwrap()
-            .contains("12 simulated nodes serve")
-    );
-
-    let p99 = column("--curve load --nodes 1", "p99_us");
-    assert!(p99.is_sorted(), "{p99:?}");
-    assert!(p99[0] < 6_000.0, "{p99:?}");
-    assert!(p99[7] > 100_000.0, "{p99:?}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn curve_ends_at_the_limit_of_the_clients() {
-    let folder = tempfile::tempdir().unwrap();
-    let curve = parsed(&text(
-        &benchmark(folder.path(), "--format json --curve nodes --capacity 1M").stdout,
-    ));
-    assert_eq!(curve["rows"].as_array().unwrap().len(), 1, "{curve}");
-    assert!(
-        curve["answer"].as_str().unwrap().starts_with("1 simulated node serves at least"),
-        "{curve}"
-    );
-
+fn clients_say_when_they_are_the_limit() {
     let clients =
         crate::cli::run("latency const:0; clients 100 --for 50ms; advance 1s", &["--nodes", "1"]);
     assert!(text(&clients.stdout).contains("The clients hit their limit"), "{clients:?}");
@@ -280,10 +227,8 @@ fn invalid_arguments_exit_2() {
         "--recover prefix",
         "--max-value 1KiB",
         "--bail",
-        "--save curve.svg",
-        "--curve nodes write",
-        "--curve nodes --capacity 99",
-        "--curve load --format csv",
+        "--save a.svg",
+        "--curve nodes",
         "-c count",
     ] {
         let output = benchmark(folder.path(), arguments);

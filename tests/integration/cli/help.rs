@@ -187,7 +187,7 @@ fn unsupported_shared_flags_are_rejected() {
         ("--nodes 2 --demo", "`--demo` does not take `--nodes`"),
         ("--nodes 2 run --demo x", "`run --demo` does not take `--nodes`"),
         ("--vnodes 2 run x --connect etcd://a", "`--connect` does not take `--vnodes`"),
-        ("--save a.svg benchmark", "only with `--curve`"),
+        ("--save a.svg benchmark", "`benchmark` does not take `--save`"),
         ("--data-dir d run x --ephemeral", "cannot be used with '--ephemeral'"),
         ("--seed 2 -c count run x", "`-c` cannot be used with a subcommand"),
     ] {

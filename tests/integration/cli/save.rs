@@ -725,34 +725,6 @@ fn overwriting_keeps_links_and_permissions() {
     assert!(metadata.permissions().mode() & 0o777 == 0o600);
 }
 
-const CURVE: [&str; 5] = ["benchmark", "--curve", "nodes", "--nodes", "1"];
-
-#[test]
-fn curve_is_saved_as_picture_or_page() {
-    let (svg, output) = saved("a.svg", &CURVE);
-    assert!(svg.contains("<polyline"), "{output}");
-    assert!(output.contains("Saved a.svg"), "{output}");
-    assert!(saved("a.html", &CURVE).0.contains(r#""command":"kvsim benchmark --curve nodes"#));
-}
-
-#[test]
-fn save_path_is_checked_before_curve() {
-    let folder = tempdir().unwrap();
-    fs::write(folder.path().join("old.svg"), "old").unwrap();
-    run(folder.path(), &["--data-dir", "data", "-c", "count"]);
-    for (name, why) in [
-        ("old.svg", "the file exists"),
-        ("a.edn", "or .svg"),
-        ("no/a.svg", "its directory"),
-        ("data/a.svg", "inside the data directory"),
-    ] {
-        let (_, output) = run(folder.path(), &[&CURVE[..], &["--save", name]].concat());
-        assert!(output.contains(why), "{output}");
-        assert!(!output.contains('┤'), "{output}");
-    }
-    assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
-}
-
 mod long {
     use super::*;
 

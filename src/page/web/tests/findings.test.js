@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { assertAccessible, json, pageTest, save, serve, shows } from "./browser.js";
 
-const CURVE = "benchmark --curve nodes --nodes 2";
+const SWEEP = ["sweep", "--vary", "nodes", "1", "2", "--measure", "fullest", "-c", "fill 20"];
 const CLIENTS = "clients 2 --for 1s --every 250ms; advance 2s";
 
 /** Fails unless the page has a plot, and the browser can draw all of them. */
@@ -11,12 +11,12 @@ async function assertPlots(page) {
   await plots.evaluateAll((images) => Promise.all(images.map((image) => image.decode())));
 }
 
-pageTest("a saved curve has its command, headline, table and plot", async (page) => {
-  const [{ answer, rows }] = json(...CURVE.split(" "));
-  await page.goto(save(...CURVE.split(" ")));
-  await shows(page, "code", "kvsim benchmark --curve nodes");
+pageTest("a saved sweep has its command, headline, table and plot", async (page) => {
+  const [{ answer }] = json(...SWEEP);
+  await page.goto(save(...SWEEP));
+  await shows(page, "code", "kvsim sweep");
   await shows(page, "h2", answer);
-  assert.ok((await page.locator("tbody tr:has(th):has(td)").count()) >= rows.length);
+  assert.equal(await page.locator("tbody tr:has(th):has(td)").count(), 2);
   await assertPlots(page);
   await assertAccessible(page);
 });

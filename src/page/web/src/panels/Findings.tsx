@@ -1,4 +1,4 @@
-// A benchmark curve, or the verdict on a history. src/page/svg/plots.rs draws the plots.
+// The result of a sweep, or the verdict on a history. src/page/svg/plots.rs draws the plots.
 import type { Column, FindingsPage, PlotImage } from "../recording";
 import { ThemeButton } from "./Header";
 import { classes } from "./parts";
