@@ -92,14 +92,14 @@ pub struct FindingsPage {
 }
 
 impl FindingsPage {
-    /// Draws the plot, and escapes the text as for a terminal.
+    /// Draws the plots, and escapes the text as for a terminal.
     pub fn new(command: &str, findings: &Findings) -> FindingsPage {
         let escaped = |text: &str| escape::escaped(text.as_bytes());
         FindingsPage {
             command: escaped(command),
             headline: escaped(&findings.headline),
             columns: findings.table.iter().flat_map(Column::all).collect(),
-            plots: findings.plot.iter().map(svg::plot).collect(),
+            plots: findings.plots.iter().map(svg::plot).collect(),
             remarks: findings.remarks.iter().map(|remark| escaped(remark)).collect(),
         }
     }

@@ -1,4 +1,4 @@
-//! A result with a table and a plot, such as that of a sweep. Text, JSON, SVG and the page are
+//! A result with a table and plots, such as that of a sweep. Text, JSON, SVG and the page are
 //! all rendered from it.
 
 use serde_json::Value;
@@ -14,8 +14,8 @@ pub struct Findings {
     pub fields: Vec<(&'static str, Value)>,
     /// The detailed results.
     pub table: Option<FigureTable>,
-    /// A plot of the results.
-    pub plot: Option<Plot>,
+    /// Plots of the results.
+    pub plots: Vec<Plot>,
     /// Notes on how to read the numbers, and where they come from.
     pub remarks: Vec<String>,
     /// True if the findings include a failed check.
@@ -37,7 +37,7 @@ pub struct Figure {
     /// The column's name in JSON.
     pub field: &'static str,
     /// The column's heading, with `\n` between its lines. If it is empty, only JSON has the column.
-    pub heading: &'static str,
+    pub heading: String,
     /// The value in JSON. Strings are aligned left, all else right.
     pub value: Value,
     /// The value as displayed.
@@ -48,49 +48,71 @@ impl Figure {
     /// Returns a cell with a JSON value and display text.
     pub(crate) fn new(
         field: &'static str,
-        heading: &'static str,
+        heading: &str,
         value: impl Into<Value>,
         text: impl Into<String>,
     ) -> Figure {
-        Figure { field, heading, value: value.into(), text: text.into() }
+        Figure { field, heading: heading.to_owned(), value: value.into(), text: text.into() }
     }
 
     /// Returns a cell with a whole number.
-    pub(crate) fn count(field: &'static str, heading: &'static str, count: u64) -> Figure {
+    pub(crate) fn count(field: &'static str, heading: &str, count: u64) -> Figure {
         Figure::new(field, heading, count, numbers::grouped(count))
     }
 
     /// Returns a cell with a number, shown with three significant digits.
-    pub(crate) fn number(field: &'static str, heading: &'static str, number: f64) -> Figure {
+    pub(crate) fn number(field: &'static str, heading: &str, number: f64) -> Figure {
         Figure::new(field, heading, number, numbers::significant(number))
     }
 
     /// Returns a cell with words.
-    pub(crate) fn words(field: &'static str, heading: &'static str, words: &str) -> Figure {
+    pub(crate) fn words(field: &'static str, heading: &str, words: &str) -> Figure {
         Figure::new(field, heading, words, words)
     }
 }
 
-/// A line chart. Its horizontal axis is linear.
-#[derive(Clone, Debug)]
+/// The most curves that a [`Plot`] can tell apart.
+pub const MAX_CURVES: usize = 6;
+
+/// A line chart. Its horizontal axis is linear, or has names.
+#[derive(Clone, Debug, Default)]
 pub struct Plot {
     /// Describes the vertical axis.
     pub title: String,
     /// Describes the horizontal axis.
     pub x_label: String,
+    /// The evenly spaced ticks of the horizontal axis. If there are any, each x is an index into
+    /// them.
+    pub x_names: Vec<String>,
     /// The scale of the vertical axis.
     pub y_scale: Scale,
-    /// At most three curves, each with its name and its (x, y) points from left to right. A y that
-    /// is NaN leaves a gap.
+    /// At most [`MAX_CURVES`] curves, each with its name and its (x, y) points from left to right.
+    /// A y that is NaN leaves a gap.
     pub curves: Vec<(String, Vec<(f64, f64)>)>,
+    /// The ranges around points of the curves.
+    pub error_bars: Vec<ErrorBar>,
     /// Shaded spans of the horizontal axis, each with its start, its end and its label.
     pub bands: Vec<(f64, f64, String)>,
 }
 
+/// The range of the values that a point of a curve stands for.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct ErrorBar {
+    /// The index of the curve in [`Plot::curves`].
+    pub curve: usize,
+    /// The x of the point.
+    pub x: f64,
+    /// The least y.
+    pub low: f64,
+    /// The greatest y.
+    pub high: f64,
+}
+
 /// The scale of an axis. A logarithmic one leaves out points at or below zero.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Scale {
     /// Linear.
+    #[default]
     Linear,
     /// Logarithmic, base 10.
     Log,

@@ -202,7 +202,7 @@ impl SaveTarget {
     ) -> Result<Response, CommandError> {
         let (text, hint) = match self.format {
             FileFormat::Picture => (
-                svg::plots(&findings.headline, findings.plot.as_slice()),
+                svg::plots(&findings.headline, &findings.plots),
                 "It shows the plot. A .html file also has the table.",
             ),
             _ => (page::html(&PageData::Findings(&FindingsPage::new(command, findings))), OPEN_IT),

@@ -1,8 +1,9 @@
 //! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from
 //! 0 to 1. A *band* is a shaded span of the horizontal axis.
 
-use crate::command::findings::Scale;
+use crate::command::findings::{ErrorBar, Plot, Scale};
 use crate::command::numbers::grouped;
+use crate::command::wrap::{clipped, widest};
 
 /// The layout of a line plot. All its numbers are places.
 #[derive(Debug)]
@@ -13,6 +14,10 @@ pub(crate) struct PlotLayout {
     pub y_ticks: Vec<(f64, String)>,
     /// Each curve's legend entry and continuous segments.
     pub curves: Vec<(String, Vec<Stroke>)>,
+    /// The error bars whose ends differ.
+    pub error_bars: Vec<ErrorBar>,
+    /// True if the points belong to names, and are few enough to get a marker each.
+    pub has_markers: bool,
     /// The left place, right place and label of each band.
     pub bands: Vec<(f64, f64, String)>,
 }
@@ -21,19 +26,21 @@ pub(crate) struct PlotLayout {
 type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
-    /// Converts `curves` and `bands` from data values to places. Round ticks divide the horizontal
-    /// axis into at most `x_steps` parts. A linear vertical axis includes zero.
-    pub(crate) fn new(
-        y_scale: Scale,
-        curves: &[(String, Vec<(f64, f64)>)],
-        bands: &[(f64, f64, String)],
-        x_steps: usize,
-    ) -> PlotLayout {
-        // The axes must cover every point that they can show, and the bands.
+    /// Converts a plot from data values to places. Unless the horizontal axis has names, round
+    /// ticks divide it into at most `x_steps` parts. A linear vertical axis includes zero.
+    pub(crate) fn new(plot: &Plot, x_steps: usize) -> PlotLayout {
+        let is_visible = |bar: &&ErrorBar| {
+            bar.low < bar.high
+                && is_shown((bar.x, bar.low), plot.y_scale)
+                && is_shown((bar.x, bar.high), plot.y_scale)
+        };
+        let error_bars: Vec<_> = plot.error_bars.iter().filter(is_visible).collect();
+
+        // The axes must cover every point that they can show, the error bars and the bands.
         let mut xs = Vec::new();
         let mut ys = Vec::new();
-        for &(x, y) in curves.iter().flat_map(|(_, points)| points) {
-            if is_shown((x, y), y_scale) {
+        for &(x, y) in plot.curves.iter().flat_map(|(_, points)| points) {
+            if is_shown((x, y), plot.y_scale) {
                 xs.push(x);
                 ys.push(y);
             } else if y.is_nan() && can_show(Scale::Linear, x) {
@@ -41,25 +48,71 @@ impl PlotLayout {
                 xs.push(x);
             }
         }
-        for (from, to, _) in bands {
-            xs.extend([*from, *to]);
-        }
-        if can_show(y_scale, 0.0) {
+        ys.extend(error_bars.iter().flat_map(|bar| [bar.low, bar.high]));
+        xs.extend(plot.bands.iter().flat_map(|(from, to, _)| [*from, *to]));
+        if can_show(plot.y_scale, 0.0) {
             ys.push(0.0);
         }
-        let x = Axis::new(Scale::Linear, &xs, x_steps).trimmed(&xs);
-        let y = Axis::new(y_scale, &ys, Y_STEPS);
 
-        let curves = curves.iter().map(|(name, points)| (name.clone(), strokes(points, &x, &y)));
-        let bands =
-            bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()));
+        let y = Axis::new(plot.y_scale, &ys, Y_STEPS);
+        let (x, x_ticks) = if plot.x_names.is_empty() {
+            let x = Axis::new(Scale::Linear, &xs, x_steps).trimmed(&xs);
+            let ticks = x.labels();
+            (x, ticks)
+        } else {
+            let x = Axis::for_names(plot.x_names.len());
+            let places = x.ticks.iter().map(|tick| x.place(*tick));
+            let ticks = places.zip(plot.x_names.clone()).collect();
+            (x, ticks)
+        };
+
+        let curves = plot.curves.iter().enumerate().map(|(curve, (name, points))| {
+            let points: Vec<_> = points.iter().map(|(x, y)| (x + shift(plot, curve), *y)).collect();
+            (name.clone(), strokes(&points, &x, &y))
+        });
+        let error_bars = error_bars.iter().map(|bar| ErrorBar {
+            curve: bar.curve,
+            x: x.place(bar.x + shift(plot, bar.curve)),
+            low: y.place(bar.low),
+            high: y.place(bar.high),
+        });
+        let bands = plot.bands.iter();
+        let bands = bands.map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone()));
         PlotLayout {
-            x_ticks: x.labels(),
+            x_ticks,
             y_ticks: y.labels(),
             curves: curves.collect(),
+            error_bars: error_bars.collect(),
+            has_markers: (1..=MAX_MARKERS).contains(&plot.x_names.len()),
             bands: bands.collect(),
         }
     }
+
+    /// Returns the ticks of the horizontal axis whose labels fit side by side, if the axis is as
+    /// long as `columns` characters. The labels are escaped, and long ones are clipped.
+    pub(crate) fn fitting_x_ticks(&self, columns: usize) -> Vec<(f64, String)> {
+        let distance = match &self.x_ticks[..] {
+            [(first, _), (second, _), ..] => second - first,
+            _ => 1.0,
+        };
+        let room = distance * columns as f64;
+        let max_width = (room as usize).saturating_sub(LABEL_GAP).max(UNCLIPPED_LABEL);
+        let ticks = self.x_ticks.iter().map(|(place, label)| (*place, clipped(label, max_width)));
+        let ticks: Vec<_> = ticks.collect();
+
+        let needed = widest(ticks.iter().map(|(_, label)| label)) + LABEL_GAP;
+        let stride = (needed as f64 / room).ceil() as usize;
+        ticks.into_iter().step_by(stride).collect()
+    }
+}
+
+/// Returns what is added to each x of a curve. At a name, the curves stand side by side, so that
+/// their markers and error bars do not hide each other.
+fn shift(plot: &Plot, curve: usize) -> f64 {
+    let curves = plot.curves.len() as f64;
+    // Together they take at most half of the way to the next name.
+    let step = (CURVE_DISTANCE * plot.x_names.len() as f64).min(0.5 / curves);
+    step * (curve as f64 - (curves - 1.0) / 2.0)
 }
 
 /// Places the points of a curve on the axes. A value of NaN is a gap, which ends a stroke.
@@ -97,6 +150,12 @@ impl Axis {
         };
         let (low, high) = extent(&ticks);
         Axis { scale, low, high, ticks }
+    }
+
+    /// Returns an axis with a tick for each index below `count`, and half a step beyond both ends.
+    fn for_names(count: usize) -> Axis {
+        let ticks = (0..count).map(|index| index as f64).collect();
+        Axis { scale: Scale::Linear, low: -0.5, high: count as f64 - 0.5, ticks }
     }
 
     /// Ends the axis at the greatest value instead of the tick after it, if at least three ticks
@@ -206,6 +265,14 @@ fn can_show(scale: Scale, value: f64) -> bool {
 
 /// The maximum number of steps between the ticks of the vertical axis.
 const Y_STEPS: usize = 6;
+/// More markers would hide their curve.
+const MAX_MARKERS: usize = 24;
+/// The share of the horizontal axis between the points that two curves have at one name.
+const CURVE_DISTANCE: f64 = 0.014;
+/// The columns between two labels of the horizontal axis.
+const LABEL_GAP: usize = 1;
+/// A label of this many columns is never clipped. Its neighbours are left out instead.
+const UNCLIPPED_LABEL: usize = 16;
 /// A rounding error of this size adds no tick.
 const SLACK: f64 = 1e-9;
 /// Larger values could overflow when rounded up to a tick.

@@ -391,6 +391,7 @@ fn plot_over_time(report: &ClientsReport, title: &str, y_scale: Scale, curves: V
         y_scale,
         curves,
         bands: bands.collect(),
+        ..Plot::default()
     }
 }
 

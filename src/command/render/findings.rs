@@ -20,7 +20,7 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
             draw_table(out, &part, width);
         }
     }
-    if let Some(plot) = &findings.plot {
+    for plot in &findings.plots {
         out.row("");
         plot::draw(out, plot, width);
     }
@@ -57,7 +57,7 @@ pub(super) fn json(findings: &Findings) -> Value {
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Column {
-    heading: &'static str,
+    heading: String,
     /// True for text, which is aligned left and may wrap. Numbers are aligned right.
     has_words: bool,
     cells: Vec<String>,
@@ -74,7 +74,8 @@ impl Column {
             if first.heading.is_empty() {
                 continue;
             }
-            let mut column = Column { heading: first.heading, has_words: false, cells: Vec::new() };
+            let mut column =
+                Column { heading: first.heading.clone(), has_words: false, cells: Vec::new() };
             for row in &table.rows {
                 match row.get(index) {
                     Some(cell) => {

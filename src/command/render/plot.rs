@@ -2,8 +2,9 @@
 //! colour.
 //!
 //! [`PlotLayout`] maps the data to *places* from 0 to 1 on each axis. A [`Canvas`] maps places to
-//! character cells, each a Braille pattern of two by four dots. Bands, curves and letters are drawn
-//! onto it in that order, and then it is written row by row with the axes around it.
+//! character cells, each a Braille pattern of two by four dots. Bands, curves, error bars and
+//! letters are drawn onto it in that order, and then it is written row by row with the axes around
+//! it.
 //!
 //! ```text
 //!         ░░░░░ label      <- a band: a shaded span of the horizontal axis
@@ -21,14 +22,14 @@ use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
 use super::{PlotLayout, TextWriter};
-use crate::command::findings::Plot;
+use crate::command::findings::{ErrorBar, MAX_CURVES, Plot};
 use crate::command::wrap::{clipped, widest};
 
 pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
     out.line(&plot.title);
     let x_steps = width / TICK_DISTANCE;
-    let layout = PlotLayout::new(plot.y_scale, &plot.curves, &plot.bands, x_steps);
+    let layout = PlotLayout::new(plot, x_steps);
 
     // The labels of the vertical axis take a margin, and the canvas takes the rest.
     let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
@@ -66,15 +67,32 @@ fn draw_curves(canvas: &mut Canvas, layout: &PlotLayout) {
         paths.push(path);
     }
 
+    for bar in &layout.error_bars {
+        if let Some(pen) = PENS.get(bar.curve) {
+            canvas.error_bar(bar, pen.color);
+        }
+    }
+
     match &paths[..] {
+        _ if layout.has_markers => draw_markers(canvas, layout),
         // A lone Braille dot is easy to miss.
-        [path] if path.len() == 1 => canvas.cells[path[0]].symbol = '•',
+        [path] if path.len() == 1 => canvas.cells[path[0]].symbol = BULLET,
         // A single curve needs no letters.
         [_] => {}
         _ => {
             for (path, pen) in paths.iter().zip(PENS) {
                 canvas.add_letters(path, pen);
             }
+        }
+    }
+}
+
+/// Marks each point with the letter of its curve, or with a bullet if there is only one curve.
+fn draw_markers(canvas: &mut Canvas, layout: &PlotLayout) {
+    for ((_, strokes), pen) in layout.curves.iter().zip(PENS) {
+        let symbol = if layout.curves.len() == 1 { BULLET } else { pen.letter };
+        for point in strokes.iter().flatten() {
+            canvas.mark(*point, Cell { symbol, style: pen.letter_style() });
         }
     }
 }
@@ -118,15 +136,16 @@ fn draw_x_axis(
     let columns = width - left;
     let mut axis = vec!['─'; columns];
     let mut labels = String::new();
-    for (place, label) in &layout.x_ticks {
-        let column = nearest(*place, columns);
-        // A label is centred on its tick, unless it would pass the right edge.
-        let centred = (left + column).saturating_sub(label.len() / 2);
-        let start = centred.min(width - label.len());
+    for (place, label) in layout.fitting_x_ticks(columns - 1) {
+        let column = nearest(place, columns);
+        let label_width = measure_text_width(&label);
+        // A label is centred on its tick, unless it would pass an edge.
+        let centred = (left + column).saturating_sub(label_width / 2);
+        let start = centred.clamp(1, width - label_width);
         // A tick is left out if its label would touch the one before.
-        if start > labels.len() {
+        if start > measure_text_width(&labels) {
             axis[column] = '┬';
-            labels = format!("{labels:start$}{label}");
+            labels = format!("{}{label}", pad_str(&labels, start, Alignment::Left, None));
         }
     }
 
@@ -265,6 +284,35 @@ impl Canvas {
         index
     }
 
+    /// Draws an error bar with its caps, unless both ends are in the same cell.
+    fn error_bar(&mut self, bar: &ErrorBar, color: AnsiColor) {
+        let top = self.index((bar.x, bar.high));
+        let bottom = self.index((bar.x, bar.low));
+        if top == bottom {
+            return;
+        }
+        for index in (top..=bottom).step_by(self.columns) {
+            self.cells[index] = Cell { symbol: '│', style: color.on_default() };
+        }
+        self.cells[top].symbol = '┬';
+        self.cells[bottom].symbol = '┴';
+    }
+
+    /// Puts a marker on a point. It moves to the right rather than hide a letter.
+    fn mark(&mut self, point: (f64, f64), marker: Cell) {
+        let index = self.index(point);
+        let end_of_row = (index + 1).next_multiple_of(self.columns);
+        let mut cells = self.cells[index..end_of_row].iter_mut();
+        if let Some(cell) = cells.find(|cell| !cell.symbol.is_ascii_alphabetic()) {
+            *cell = marker;
+        }
+    }
+
+    /// Returns the index of the cell that holds a point.
+    fn index(&self, (x, y): (f64, f64)) -> usize {
+        nearest(1.0 - y, self.rows) * self.columns + nearest(x, self.columns)
+    }
+
     /// Puts letters on a curve, from its end backwards. No letter hides another, so equal curves
     /// show all of theirs.
     fn add_letters(&mut self, path: &[usize], pen: Pen) {
@@ -310,11 +358,15 @@ const LEGEND_GAP: usize = 3;
 /// Cells from one letter of a curve to the next.
 const LETTER_DISTANCE: usize = 16;
 const SHADE: char = '░';
+const BULLET: char = '•';
 const DIM: Style = Style::new().dimmed();
-const PENS: [Pen; 3] = [
+const PENS: [Pen; MAX_CURVES] = [
     Pen { letter: 'a', color: AnsiColor::Cyan },
     Pen { letter: 'b', color: AnsiColor::Yellow },
     Pen { letter: 'c', color: AnsiColor::Green },
+    Pen { letter: 'd', color: AnsiColor::Magenta },
+    Pen { letter: 'e', color: AnsiColor::Blue },
+    Pen { letter: 'f', color: AnsiColor::Red },
 ];
 /// The empty Braille pattern.
 const NO_DOTS: u32 = 0x2800;

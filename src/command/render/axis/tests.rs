@@ -33,8 +33,9 @@ fn extreme_values_get_distinct_ticks() {
         for (a, b, steps) in
             values.iter().flat_map(|a| values.iter().flat_map(|b| [(*a, *b, 0), (*a, *b, 9)]))
         {
-            let curves = [(String::new(), vec![(a, a), (b, b)])];
-            let layout = PlotLayout::new(scale, &curves, &[], steps);
+            let curves = vec![(String::new(), vec![(a, a), (b, b)])];
+            let plot = Plot { y_scale: scale, curves, ..Plot::default() };
+            let layout = PlotLayout::new(&plot, steps);
 
             for ticks in [&layout.x_ticks, &layout.y_ticks] {
                 assert!((2..=10).contains(&ticks.len()), "{a} {b} {layout:?}");
@@ -52,10 +53,10 @@ fn extreme_values_get_distinct_ticks() {
 /// A line across an outage would show latencies where no request has succeeded.
 #[test]
 fn missing_values_leave_a_gap() {
-    let curves = [(
+    let curves = vec![(
         String::new(),
         vec![(0.0, 1.0), (1.0, 1.0), (2.0, f64::NAN), (3.0, 1.0), (4.0, f64::NAN)],
     )];
-    let layout = PlotLayout::new(Scale::Linear, &curves, &[], 4);
+    let layout = PlotLayout::new(&Plot { curves, ..Plot::default() }, 4);
     assert_eq!(layout.curves[0].1, [vec![(0.0, 1.0), (0.25, 1.0)], vec![(0.75, 1.0)]]);
 }

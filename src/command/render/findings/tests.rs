@@ -1,11 +1,12 @@
 use super::*;
-use crate::command::findings::{Plot, Scale};
+use crate::command::findings::{ErrorBar, MAX_CURVES, Plot, Scale};
 use crate::command::render::TextStyle;
 
 fn shown(table: Option<FigureTable>, plot: Option<Plot>, style: TextStyle) -> String {
     let (headline, remarks) = ("The answer.".to_owned(), vec!["A remark.".to_owned()]);
     let mut out = TextWriter::new(style);
-    text(&mut out, &Findings { headline, table, plot, remarks, ..Findings::default() });
+    let plots = plot.into_iter().collect();
+    text(&mut out, &Findings { headline, table, plots, remarks, ..Findings::default() });
     String::from_utf8(out.into_bytes()).unwrap()
 }
 
@@ -36,7 +37,7 @@ fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])]) -> Plot {
         x_label: "seconds".to_owned(),
         y_scale: scale,
         curves: curves.iter().map(|(name, points)| (name.to_string(), points.to_vec())).collect(),
-        bands: Vec::new(),
+        ..Plot::default()
     }
 }
 
@@ -75,6 +76,35 @@ fn curves_are_drawn() {
     insta::assert_snapshot!(all.join("\n"));
 }
 
+/// Returns curves with a point at each name, and error bars of a quarter of its value.
+fn named(names: &[&str], curves: &[&[f64]]) -> Plot {
+    let x_names = names.iter().map(|name| name.to_string()).collect();
+    let mut plot = Plot { x_names, ..lines(Scale::Linear, &[]) };
+    for (curve, values) in curves.iter().enumerate() {
+        let points: Vec<_> = (0..).map(f64::from).zip(values.iter().copied()).collect();
+        let bar = |&(x, y): &(f64, f64)| ErrorBar { curve, x, low: 0.75 * y, high: 1.25 * y };
+        plot.error_bars.extend(points.iter().map(bar));
+        plot.curves.push((format!("write = {curve}"), points));
+    }
+    plot
+}
+
+#[test]
+fn names_and_error_bars_are_drawn() {
+    let numbers: Vec<String> = (1..=100).map(|number| number.to_string()).collect();
+    let numbers: Vec<&str> = numbers.iter().map(String::as_str).collect();
+    let roots: Vec<f64> = (1..=100).map(|number| f64::from(number).sqrt()).collect();
+    let plots = [
+        (named(&["10", "100", "1000"], &[&[1.0, 4.0, 9.0], &[1.0, 2.0, 7.0]]), 80),
+        (named(&["一つ", "二つ", "三つ", "四つ"], &[&[3.0, 4.0, f64::NAN, 2.0]]), 40),
+        (named(&["a name that is much too long for its axis"], &[&[0.0][..]; MAX_CURVES]), 40),
+        (Plot { error_bars: Vec::new(), ..named(&numbers, &[&roots]) }, 40),
+    ];
+
+    let all = plots.map(|(plot, width)| shown(None, Some(plot), terminal(width)));
+    insta::assert_snapshot!(all.join("\n"));
+}
+
 #[test]
 fn degenerate_plots_fit_and_are_escaped() {
     let label = &"\x1b[2J\n鍵".repeat(30)[..];
@@ -84,6 +114,10 @@ fn degenerate_plots_fit_and_are_escaped() {
             plots.push(lines(scale, &[]));
             plots.push(lines(scale, &[(label, &[(value, value)])]));
             plots.push(lines(scale, &[(label, &[]), ("", &[(0.0, value), (2.0, value)])]));
+        }
+
+        for names in [1, 2, 100] {
+            plots.push(named(&vec![label; names], &[&vec![value; names][..]; MAX_CURVES]));
         }
 
         for (plot, width) in plots.iter().flat_map(|plot| [(plot, 0), (plot, 40), (plot, 80)]) {
