@@ -30,6 +30,7 @@ pub mod grammar;
 pub mod help;
 pub(crate) mod hints;
 pub mod latency;
+pub mod measures;
 pub mod numbers;
 pub mod parse;
 pub(crate) mod paths;

@@ -793,7 +793,9 @@ fn advance(
     cluster.session().watch_activity();
     // Drop what the clients saw during earlier commands.
     cluster.clients().take_sample();
+    cluster.clients().begin_advance();
     cluster.advance_with_progress(duration, time_progress(start, duration, progress));
+    cluster.clients().end_advance();
 
     let clients = cluster.clients().take_sample();
     let activity = cluster.session().take_activity();

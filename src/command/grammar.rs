@@ -32,7 +32,7 @@ use kvsim_sim::api::{HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
 use super::topics::{self, TOPICS, Topic};
-use super::{UsageError, paths, settings, suggest, units};
+use super::{UsageError, measures, paths, settings, suggest, units};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
@@ -441,6 +441,8 @@ pub enum HelpSubject {
     Command(&'static Spec),
     /// A term from the glossary.
     Topic(&'static Topic),
+    /// The table of measures.
+    Measures,
 }
 
 impl HelpSubject {
@@ -458,7 +460,8 @@ impl HelpSubject {
         name.split([' ', '-']).find_map(HelpSubject::find_word)
     }
 
-    /// Finds the command with this name, or else the topic. Other settings lead to `config`.
+    /// Finds the command with this name, or else the topic. Other measures lead to their table, and
+    /// other settings to `config`.
     fn find_word(word: &str) -> Option<HelpSubject> {
         if let Some(spec) = find(word) {
             return Some(HelpSubject::Command(spec));
@@ -466,13 +469,16 @@ impl HelpSubject {
         if let Some(topic) = topics::find(word) {
             return Some(HelpSubject::Topic(topic));
         }
+        if word.eq_ignore_ascii_case("measures") || measures::find(word).is_some() {
+            return Some(HelpSubject::Measures);
+        }
         settings::find(word).and(find("config")).map(HelpSubject::Command)
     }
 
     /// Returns the name of the command or topic that is nearest to `typed`.
     pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
         let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
-        suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
+        suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names).chain(["measures"]))
     }
 }
 

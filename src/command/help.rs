@@ -2,6 +2,7 @@
 
 use super::RealCluster;
 use super::grammar::{self, HelpGroup, HelpSubject, SPECS, Spec};
+use super::measures::MEASURES;
 use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
 
@@ -59,6 +60,11 @@ const ON_ENGINES: [(&str, &str); 16] = [
 const ABOUT_ENGINES: &str = "An ID can be a role: `@leader`, `@primary:KEY`, `@replica:KEY` or \
                              `@last`. kvsim breaks and resizes only a cluster that it started. For \
                              more, run `kvsim guide engines` in your shell.";
+const ABOUT_MEASURES: &str = "Sweeps and the goals of lessons use these. The clients' measures \
+                              describe the last `advance` of their last run, so an earlier one \
+                              is a warm-up. Without an `advance`, they describe the whole run. \
+                              Without clients, `hit_rate` and `stale_share` describe your own \
+                              reads. A measure without data is empty.";
 const EXAMPLE: &str = "Example: ";
 const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. Quote a value that \
                       has spaces. An apostrophe inside a word is an ordinary character. `help \
@@ -72,6 +78,7 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
         HelpSubject::Engine => engine_basics(width),
         HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
+        HelpSubject::Measures => measures(width),
         HelpSubject::Topic(topic) => {
             let more = format!("For more, run `kvsim guide {}` in your shell.", topic.page);
             [fold(&topic.text, width, 0), example(topic.example, width), fold(&more, width, 0)]
@@ -93,7 +100,7 @@ pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> 
             }
             None => Vec::new(),
         },
-        HelpSubject::Engine | HelpSubject::Topic(_) => Vec::new(),
+        HelpSubject::Engine | HelpSubject::Topic(_) | HelpSubject::Measures => Vec::new(),
     }
 }
 
@@ -139,9 +146,22 @@ fn everything(width: usize) -> Vec<String> {
     }
 
     lines.push("Terms".to_owned());
-    lines.extend(flow("  ", TOPICS.iter().filter_map(|topic| topic.names.first()), ", ", width));
+    let terms = TOPICS.iter().filter_map(|topic| topic.names.first());
+    lines.extend(flow("  ", terms.chain(&["measures"]), ", ", width));
     lines.push(String::new());
     lines.extend(fold(SYNTAX, width, 0));
+    lines
+}
+
+/// Lists the measures, each with its unit and its definition.
+fn measures(width: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for measure in MEASURES {
+        let definition = format!("({}) {}", measure.unit.name(), measure.sentence);
+        lines.extend(row(measure.name, &definition, width));
+    }
+    lines.push(String::new());
+    lines.extend(fold(ABOUT_MEASURES, width, 0));
     lines
 }
 

@@ -437,12 +437,14 @@ impl Simulation {
         entry.outcome.impact = Impact::Change;
         let may_stop = false;
         self.player.begin(&mut entry, may_stop);
+        self.player.cluster.clients().begin_advance();
         entry
     }
 
     /// Ends the `advance` of [`Simulation::run_time`], if there is one.
     pub fn stop_time(&mut self) {
         let Some(mut entry) = self.running_advance.take() else { return };
+        self.player.cluster.clients().end_advance();
         self.player.end(&mut entry, None);
         self.push(entry);
     }

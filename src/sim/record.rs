@@ -1,6 +1,7 @@
 //! Records of a run: the trace with its hash, the metrics, and the recording for the page.
 
 pub(crate) mod activity;
+pub(crate) mod detection;
 mod digest;
 pub(crate) mod explain;
 pub(crate) mod metrics;

@@ -19,6 +19,7 @@ mod interrupt;
 mod json;
 mod kill;
 mod lessons;
+mod measures;
 mod old_directories;
 mod partitions;
 mod pipes;

@@ -52,15 +52,14 @@ pub(super) fn preloaded(out: &mut TextWriter, Preload { keys, took }: Preload) {
 
 /// Returns a line such as `Clients: 68 successes per second, 32.0% errors, p99 2.4 ms.`
 pub(crate) fn clients_sample(sample: &ClientsSample) -> String {
-    let ended = sample.successes + sample.failures;
-    if ended == 0 {
+    let Some(error_percent) = sample.error_percent() else {
         return "Clients: no request ended.".to_owned();
-    }
+    };
 
     let mut parts = vec![format!("{} successes per second", rate(sample.goodput()))];
     parts.push(match sample.failures {
         0 => "no errors".to_owned(),
-        failures => format!("{}% errors", significant(100.0 * failures as f64 / ended as f64)),
+        _ => format!("{}% errors", significant(error_percent)),
     });
     if let Some(p99) = sample.p99 {
         parts.push(format!("p99 {}", timespan(p99)));
@@ -86,7 +85,7 @@ pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (V
 
 /// Writes everything except the plots.
 fn summary(out: &mut TextWriter, report: &ClientsReport) {
-    let total = &report.total;
+    let total = shown_total(report);
     let failures = failures(&report.operations);
     out.lead(&format!(
         "{} succeeded in {} ({} per second), and {failures}.",
@@ -115,6 +114,16 @@ fn summary(out: &mut TextWriter, report: &ClientsReport) {
     if !report.intervals.is_empty() {
         out.row("");
         intervals(out, report);
+    }
+}
+
+/// Returns the totals of the run. Many late successes are left out and reported apart, because they
+/// would push goodput above capacity.
+fn shown_total(report: &ClientsReport) -> LoadInterval {
+    if report.late_successes > report.total.successes / LATE_DIVISOR {
+        report.without_late_successes()
+    } else {
+        report.total.clone()
     }
 }
 
@@ -173,7 +182,7 @@ pub(crate) fn frequent_error(FrequentError { error, count, .. }: &FrequentError)
 /// Compares the increments with the rise of the counters.
 fn lost_updates(out: &mut TextWriter, increments: Increments) {
     let Increments { acknowledged, indeterminate, rise } = increments;
-    let Some(rise) = rise else {
+    let (Some(rise), Some(lost)) = (rise, increments.lost()) else {
         return out.line(
             "Lost updates are unknown, because the counters were cleared or cannot be read.",
         );
@@ -184,7 +193,7 @@ fn lost_updates(out: &mut TextWriter, increments: Increments) {
         _ => format!("{} to {}", grouped(least), grouped(least + indeterminate)),
     };
 
-    let verdict = match acknowledged.saturating_sub(rise) {
+    let verdict = match lost {
         0 if indeterminate == 0 => "No update was lost.".to_owned(),
         0 => "No update is known to be lost.".to_owned(),
         1 if indeterminate == 0 => "1 update was lost.".to_owned(),
@@ -269,7 +278,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Writes the rates of the whole run, and the node that limits them.
 fn rates(out: &mut TextWriter, report: &ClientsReport) {
-    let total = &report.total;
+    let total = shown_total(report);
     let is_open_loop = matches!(report.options.load, Load::Rate(_));
     if is_open_loop || report.options.retries > 0 {
         let offered = rate(total.per_second(total.offered));
@@ -280,13 +289,9 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
         ));
     }
 
-    if report.late_successes > total.successes / LATE_DIVISOR {
-        let late = grouped(report.late_successes);
-        let steady = rate(report.without_late_successes().goodput());
-        out.line(&format!(
-            "{late} succeeded only after the load had ended. Until then, {steady} succeeded per \
-             second."
-        ));
+    let late = report.total.successes - total.successes;
+    if late > 0 {
+        out.line(&format!("{} more succeeded only after the load had ended.", grouped(late)));
     }
 
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {

@@ -35,6 +35,7 @@ use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
+use crate::command::measures::{MEASURES, Measure};
 use crate::command::response::SettingChange;
 use crate::command::response::{KeyResult, LoadReport, NodeResult, Response, StoreResponse};
 use crate::command::settings::{SettingReport, SettingValue};
@@ -676,10 +677,15 @@ fn help(subject: HelpSubject) -> Value {
         HelpSubject::Topic(topic) => {
             json!({ "names": topic.names, "text": topic.text, "example": topic.example })
         }
+        HelpSubject::Measures => json!({ "measures": list(MEASURES, measure_help) }),
         HelpSubject::Basics | HelpSubject::Engine | HelpSubject::Everything => {
             json!({ "commands": list(SPECS, command_help) })
         }
     }
+}
+
+fn measure_help(measure: &Measure) -> Value {
+    json!({ "name": measure.name, "unit": measure.unit.name(), "sentence": measure.sentence })
 }
 
 fn command_help(spec: &Spec) -> Value {

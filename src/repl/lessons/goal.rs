@@ -1,18 +1,18 @@
 //! The goals of an exercise: conditions on the cluster, such as `stale_reads >= 1`.
 //!
 //! A goal compares a [`Measure`] with a target value. Both are kept as text, as the checklist shows
-//! them, and are compared as numbers if the measure is numeric. Counters start at the [`Baseline`],
+//! them, and are compared as numbers if the measure is numeric. Totals start at the [`Baseline`],
 //! which is captured when the exercise begins.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::types::Time;
-use kvsim_sim::api::{InFlightReport, MemberState, OperationKind};
+use kvsim_sim::api::MemberState;
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::escape;
+use crate::command::measures::{self, MEASURES, Period, Unit};
+use crate::command::{escape, units};
 
 /// A condition that compares a cluster property with a number or a word.
 #[derive(Clone, Debug)]
@@ -37,18 +37,10 @@ pub struct GoalStatus {
 /// A property of the cluster. A node is given by its name.
 #[derive(Clone, Debug)]
 enum Measure {
-    /// The growth of the counter at this index of [`COUNTERS`].
-    Counter(usize),
-    /// A count that does not depend on the baseline.
-    Gauge(fn(&Cluster) -> usize),
-    /// The virtual time since the exercise began.
-    Seconds,
+    /// A measure of the table that sweeps use too.
+    Listed(&'static measures::Measure),
     /// The percentage of the keys' copies that have moved to another node since the baseline.
     Moved,
-    /// The largest share of the ring that one node is the primary of.
-    LargestShare,
-    /// The successful requests per second of the last client run since the baseline.
-    Goodput,
     /// The number of running nodes that believe this node dead.
     DeclaredDead(String),
     /// Whether a node is up or down.
@@ -65,56 +57,38 @@ enum Measure {
     Sync,
 }
 
-/// A counter: its name in a goal, its name in the checklist, and the function that reads it.
-type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
-
-const COUNTERS: [NamedCounter; 12] = [
-    ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
-    ("writes", "acknowledged writes", |cluster| {
-        succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])
-    }),
-    ("commits", "committed transactions", |cluster| {
-        succeeded(cluster, &[OperationKind::Transaction])
-    }),
-    ("failed", "failed requests", |cluster| {
-        let counts = cluster.world_view().operation_counts();
-        counts.failed + counts.indeterminate
-    }),
-    ("stale_reads", "stale reads", |cluster| cluster.world_view().anomalies().stale_reads),
-    ("conflicts", "conflicts", |cluster| cluster.world_view().anomalies().conflicts),
-    ("lost_writes", "lost writes", |cluster| cluster.world_view().anomalies().lost_writes),
-    ("lost_to_skew", "writes lost to clock skew", |cluster| {
-        cluster.world_view().anomalies().lost_to_skew
-    }),
-    ("hints_delivered", "delivered hints", |cluster| {
-        cluster.inspect().metrics().hints.ended(HintOutcome::Delivered)
-    }),
-    ("read_repairs", "read repairs", |cluster| cluster.inspect().metrics().read_repairs),
-    ("cache_misses", "cache misses", |cluster| {
-        cluster.inspect().nodes().iter().map(|node| node.store.cache_misses).sum()
-    }),
-    ("terms", "new election terms", |cluster| cluster.inspect().leader().term),
-];
-
 /// The state of the cluster when an exercise began.
 #[derive(Debug)]
 pub(crate) struct Baseline {
-    counters: [u64; COUNTERS.len()],
+    /// The measures that are totals, by name.
+    totals: BTreeMap<&'static str, Option<f64>>,
     /// Each key with the name of each of its replicas.
     copies: BTreeSet<(Vec<u8>, String)>,
-    /// The number of times that simulated clients had run.
-    client_runs: u64,
     time: Time,
 }
 
 impl Baseline {
     /// Captures the cluster's current state.
     pub(crate) fn capture(cluster: &Cluster) -> Baseline {
+        let totals = MEASURES.iter().filter(|measure| measure.period == Period::Session);
         Baseline {
-            counters: COUNTERS.map(|(.., count)| count(cluster)),
+            totals: totals.map(|measure| (measure.name, measure.value(cluster))).collect(),
             copies: copies(cluster),
-            client_runs: cluster.inspect().workload().runs(),
             time: cluster.now(),
+        }
+    }
+
+    /// Returns the value of a measure, without what happened before the baseline.
+    fn since(&self, measure: &measures::Measure, cluster: &Cluster) -> Option<f64> {
+        let value = measure.value(cluster)?;
+        match measure.period {
+            // A total can fall, because a node forgets its cache misses when it crashes.
+            Period::Session => Some((value - self.totals[measure.name]?).max(0.0)),
+            Period::Clients => match cluster.inspect().workload().measurement() {
+                Some(measurement) if measurement.began < self.time => None,
+                _ => Some(value),
+            },
+            Period::Present => Some(value),
         }
     }
 
@@ -154,10 +128,10 @@ impl ExerciseGoal {
 
         // Generate the checklist text, such as "stale reads: at least 1" or "node2 is down".
         let (measure, text) = match Measure::parse_number(measure) {
-            Some(_) if number(target).is_none() => {
-                return Err(format!("'{target}' is not a number"));
+            Some((measure, subject)) => {
+                measure.number(target)?;
+                (measure, format!("{subject}: {in_words} {target}"))
             }
-            Some((measure, subject)) => (measure, format!("{subject}: {in_words} {target}")),
             None => Measure::parse_word(measure, comparison, target)?,
         };
         let text = match custom_text {
@@ -184,7 +158,9 @@ impl ExerciseGoal {
         if !self.measure.is_number() {
             return (self.accepts)(value.cmp(self.target.as_str()));
         }
-        let (Some(value), Some(target)) = (number(value), number(&self.target)) else {
+        let (Ok(value), Ok(target)) =
+            (self.measure.number(value), self.measure.number(&self.target))
+        else {
             return false;
         };
         value.partial_cmp(&target).is_some_and(self.accepts)
@@ -218,29 +194,10 @@ impl Measure {
     /// Parses a measure whose value is a number. Also returns the name of the quantity.
     fn parse_number(words: &[&str]) -> Option<(Measure, String)> {
         let (measure, subject) = match *words {
-            [word] if let Some(index) = COUNTERS.iter().position(|(name, ..)| *name == word) => {
-                let (_, subject, _) = COUNTERS[index];
-                (Measure::Counter(index), subject)
+            [name] if let Some(measure) = measures::find(name) => {
+                (Measure::Listed(measure), measure.label)
             }
-            ["nodes"] => (Measure::Gauge(|cluster| cluster.inspect().ring().owners.len()), "nodes"),
-            ["nodes_down"] => (
-                Measure::Gauge(|cluster| cluster.world_view().hosts.down_nodes().len()),
-                "nodes down",
-            ),
-            ["no_quorum"] => (
-                Measure::Gauge(|cluster| cluster.inspect().keys_without_quorum() as usize),
-                "keys without a quorum",
-            ),
-            ["faults"] => {
-                (Measure::Gauge(|cluster| cluster.inspect().faults().len()), "active faults")
-            }
-            ["orphaned_commits"] => {
-                (Measure::Gauge(orphaned_commits), "commits that lost their coordinator")
-            }
-            ["seconds"] => (Measure::Seconds, "seconds used"),
             ["moved"] => (Measure::Moved, "copies moved"),
-            ["largest_share"] => (Measure::LargestShare, "largest share of the ring"),
-            ["goodput"] => (Measure::Goodput, "successful requests per second"),
             ["declared", name, "dead"] => {
                 let subject = format!("nodes that believe {name} dead");
                 return Some((Measure::DeclaredDead(name.to_owned()), subject));
@@ -290,6 +247,21 @@ impl Measure {
         Ok(parsed)
     }
 
+    /// Parses a value of this measure: a duration, or a finite number with or without a percent
+    /// sign.
+    fn number(&self, text: &str) -> Result<f64, String> {
+        if matches!(self, Measure::Listed(measure) if measure.unit == Unit::Micros) {
+            return match units::duration(text) {
+                Some(duration) => Ok(duration.as_micros() as f64),
+                None => Err(format!("'{text}' is not a duration, such as 5ms")),
+            };
+        }
+        match text.strip_suffix('%').unwrap_or(text).parse::<f64>() {
+            Ok(number) if number.is_finite() => Ok(number),
+            _ => Err(format!("'{text}' is not a number")),
+        }
+    }
+
     fn is_number(&self) -> bool {
         !matches!(
             self,
@@ -306,29 +278,14 @@ impl Measure {
     /// during an election, or a key on a node that is down.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
-            Measure::Counter(index) => {
-                let (.., count) = COUNTERS[*index];
-                count(cluster).saturating_sub(baseline.counters[*index]).to_string()
-            }
-            Measure::Gauge(gauge) => gauge(cluster).to_string(),
-            Measure::Seconds => {
-                format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6)
-            }
+            Measure::Listed(measure) => literal(baseline.since(measure, cluster)?, measure.unit),
             Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached { key, name } => {
                 let values = cluster.inspect().cache_report(name, usize::MAX).ok()?.newest;
                 let is_cached = values.iter().any(|cached| cached.key.bytes() == key.as_bytes());
                 String::from(if is_cached { "yes" } else { "no" })
             }
-            Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
-            Measure::LargestShare => {
-                let owners = cluster.inspect().ring().owners;
-                let largest = owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
-                format!("{:.1}%", 100.0 * largest)
-            }
-            Measure::Goodput => {
-                format!("{:.0}", cluster.inspect().workload().goodput_after(baseline.client_runs)?)
-            }
+            Measure::Moved => literal(baseline.moved(cluster), Unit::Percent),
             Measure::DeclaredDead(name) => declared_dead(cluster, name).to_string(),
             Measure::State(name) => {
                 if !cluster.world_view().ring_names().contains(&name.as_str()) {
@@ -348,10 +305,15 @@ impl Measure {
     }
 }
 
-/// Parses a finite number, with or without a percent sign.
-fn number(text: &str) -> Option<f64> {
-    let number: f64 = text.strip_suffix('%').unwrap_or(text).parse().ok()?;
-    if number.is_finite() { Some(number) } else { None }
+/// Writes a value as a goal would.
+fn literal(value: f64, unit: Unit) -> String {
+    match unit {
+        Unit::Count | Unit::PerSecond => format!("{value:.0}"),
+        Unit::Percent => format!("{value:.1}%"),
+        Unit::Ratio => format!("{value:.2}"),
+        Unit::Micros => format!("{}ms", value / 1e3),
+        Unit::Seconds => format!("{value:.3}"),
+    }
 }
 
 fn is_down(cluster: &Cluster, name: &str) -> bool {
@@ -364,26 +326,6 @@ fn declared_dead(cluster: &Cluster, name: &str) -> usize {
     let views = world.hosts.agents().flat_map(|(_, agent)| agent.view(world.monotonic()));
     views
         .filter(|view| view.state == MemberState::Down && world.hosts.name(view.node) == name)
-        .count()
-}
-
-/// Counts the successful operations of the given kinds.
-fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
-    let operations = cluster.inspect().metrics().operations;
-    let selected = operations.iter().filter(|metrics| kinds.contains(&metrics.kind));
-    selected.map(|metrics| metrics.ok).sum()
-}
-
-/// Counts the commits in flight whose coordinator has died after a replica stored one of their
-/// intents (provisional writes).
-fn orphaned_commits(cluster: &Cluster) -> usize {
-    let has_intent =
-        |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
-    cluster
-        .inspect()
-        .requests_in_flight()
-        .iter()
-        .filter(|request| request.is_orphan && has_intent(request))
         .count()
 }
 
@@ -410,6 +352,27 @@ mod tests {
     use kvsim_sim::cluster::{Backing, ClusterConfig};
 
     use super::*;
+    use crate::command::split::statements;
+    use crate::command::{execute, parse};
+
+    #[test]
+    fn clients_count_only_after_the_baseline() {
+        let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let run = |cluster: &mut Cluster, script: &str| {
+            for statement in statements(script.as_bytes()).unwrap() {
+                execute(cluster, parse(statement.unwrap()).unwrap().command, &mut |_| {}).unwrap();
+            }
+        };
+        let goal = ExerciseGoal::parse("p99 < 1s").unwrap();
+
+        run(&mut cluster, "clients; advance 1s");
+        let baseline = Baseline::capture(&cluster);
+        assert!(!goal.status(&cluster, &baseline).is_met);
+        run(&mut cluster, "advance 1s");
+        assert!(goal.status(&cluster, &baseline).is_met);
+        assert!(ExerciseGoal::parse("p99 < 5").is_err());
+    }
 
     #[test]
     fn interrupt_does_not_change_a_measure() {

@@ -37,7 +37,7 @@ use kvsim_core::types::{Duration, KeyChange, LimitError, Time, Value, parse_inte
 
 use self::errors::ErrorTally;
 use self::keys::KeyChooser;
-use self::timeline::Timeline;
+use self::timeline::{Sampler, Timeline};
 use super::Error;
 use super::report::{
     ClientsOptions, ClientsReport, ClientsSample, Increments, Load, LoadInterval, MAX_RATE,
@@ -409,7 +409,12 @@ impl Workload {
     /// Returns what the clients have seen since the previous call, or `None` if they began no
     /// requests in that time.
     pub fn take_sample(&mut self, now: Duration) -> Option<ClientsSample> {
-        self.timeline.take_sample(now)
+        self.timeline.take_sample(Sampler::Display, now)
+    }
+
+    /// Like [`Workload::take_sample`], for the measures. Neither call affects the other.
+    pub(crate) fn take_measured_sample(&mut self, now: Duration) -> Option<ClientsSample> {
+        self.timeline.take_sample(Sampler::Measures, now)
     }
 
     /// Returns the report of a run that `took` this long, without the parts that only its driver

@@ -16,7 +16,7 @@ use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 use kvsim_core::storage::wal::{WalFollower, WalProgress};
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Key, NodeId};
+use kvsim_core::types::{Duration, Key, NodeId};
 
 use super::admin::validate::{joiner, removal};
 use super::change::ChangeLog;
@@ -29,12 +29,13 @@ use crate::api::recording::Recording;
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::zone_layout::zone_sizes;
 use crate::api::{
-    CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault, InFlightReport, KeyCount,
-    LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport, MembersReport,
-    MetricsReport, NodeReport, NodeState, Obstacles, RingPlan, RingReport, StatsReport,
-    StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
+    Availability, CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault,
+    InFlightReport, KeyCount, LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport,
+    MembersReport, MetricsReport, NodeReport, NodeState, Obstacles, RingPlan, RingReport,
+    StatsReport, StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
+use crate::record::detection::Detection;
 use crate::record::explain::event_report;
 use crate::record::recorder::Recorder;
 use crate::record::recorder::logs::{describe, describe_loss};
@@ -151,11 +152,20 @@ impl<'a> Inspector<'a> {
         stats_of(self.world, &self.world.stored_keys())
     }
 
-    /// Returns the number of keys that have no quorum. O(keys).
-    pub fn keys_without_quorum(&self) -> u64 {
+    /// Counts the keys, and those that failures have made unavailable. O(keys).
+    pub fn availability(&self) -> Availability {
         let listed = self.world.stored_keys().keys;
         let counts = availability::count(self.world, &self.observers.checkers.acks, &listed);
-        counts.map_or(0, |counts| counts.no_quorum)
+        counts.unwrap_or(Availability { keys: listed.len() as u64, ..Availability::default() })
+    }
+
+    /// Returns the time from the last crash until no running node believed the crashed nodes up.
+    /// Returns `None` if that has not happened.
+    pub fn detection_time(&self) -> Option<Duration> {
+        match self.observers.detection {
+            Detection::Took(time) => Some(time),
+            Detection::None | Detection::Pending { .. } => None,
+        }
     }
 
     /// Returns everything that can keep a request or a ring change from succeeding.

@@ -216,6 +216,17 @@ impl Clients<'_> {
     pub fn take_sample(&mut self) -> Option<ClientsSample> {
         self.workload.take_sample(self.world.now)
     }
+
+    /// Marks the start of an `advance`, for the [measurement](WorkloadState::measurement). This
+    /// does not affect the run.
+    pub fn begin_advance(&mut self) {
+        self.workload.begin_advance(self.world.now);
+    }
+
+    /// Marks the end of that `advance`.
+    pub fn end_advance(&mut self) {
+        self.workload.end_advance(self.world.now);
+    }
 }
 
 /// Returns the node named by `via`, or else the first replica in the preference list that accepts

@@ -28,6 +28,7 @@
 
 mod counters;
 mod key_set;
+mod measurement;
 mod memory;
 
 use std::collections::BTreeMap;
@@ -38,11 +39,12 @@ use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
 use self::key_set::KeySet;
+pub use self::measurement::{Measurement, ReadCounts};
 use super::observers::Observers;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    CacheReads, ClientsOptions, ClientsReport, ClientsSample, Error, KeyRequest, Load, MAX_RATE,
-    NodeUtilisation, OpReport, QueueCounts, QueueDrops, RequestOptions, ValueSource,
+    ClientsOptions, ClientsReport, ClientsSample, Error, Increments, KeyRequest, Load, MAX_RATE,
+    NodeUtilisation, OpReport, QueueCounts, QueueDrops, ReadReport, RequestOptions,
 };
 use crate::world::World;
 use crate::world::event::SimEvent;
@@ -64,8 +66,12 @@ pub struct WorkloadState {
     last_sample: Option<ClientsSample>,
     /// The number of runs so far.
     runs: u64,
-    /// The number of the last run that has ended, and its successes per second.
-    last_goodput: Option<(u64, f64)>,
+    /// The measured part of the last run.
+    measurement: Option<Measurement>,
+    /// The increments of the last run, once it has ended.
+    increments: Option<Increments>,
+    /// The reads that no simulated client has sent.
+    other_reads: ReadCounts,
 }
 
 impl WorkloadState {
@@ -132,15 +138,17 @@ impl WorkloadState {
         workload.add_read_only_keys(keys.others.len() as u64);
 
         self.runs += 1;
+        self.measurement = None;
+        self.increments = None;
         let clients = self.running.insert(SimulatedClients {
             workload,
             rng: world.streams.stream(&format!("clients {}", self.runs)),
             other_keys: keys.others,
             preloaded,
-            cache: CacheReads::default(),
+            reads: ReadCounts::default(),
+            advance: None,
             waiting: BTreeMap::new(),
             scheduled_turns: 0,
-            stale_reads: 0,
             write_backs: 0,
             cleared_before: world.topology.record().cleared_before,
             queues_at_start: world.queue_counts(),
@@ -178,16 +186,33 @@ impl WorkloadState {
         world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
     }
 
-    /// Returns the number of runs started so far.
-    pub fn runs(&self) -> u64 {
-        self.runs
+    /// Returns what the clients of the last run saw during the last `advance` in which they ran.
+    /// Without such an `advance`, returns the whole run once it has ended.
+    pub fn measurement(&self) -> Option<Measurement> {
+        self.measurement
     }
 
-    /// Returns the successes per second of the last run that has ended, unless it is one of the
-    /// first `earlier_runs`.
-    pub fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
-        let (run, goodput) = self.last_goodput?;
-        if run > earlier_runs { Some(goodput) } else { None }
+    /// Returns the reads of the [measurement](WorkloadState::measurement). If no clients have ever
+    /// run, returns all reads of the session.
+    pub fn reads(&self) -> Option<ReadCounts> {
+        if self.runs == 0 { Some(self.other_reads) } else { Some(self.measurement?.reads) }
+    }
+
+    /// Returns the increments of the last run, if it had counters and has ended.
+    pub fn increments(&self) -> Option<Increments> {
+        self.increments
+    }
+
+    pub(super) fn begin_advance(&mut self, now: Time) {
+        let Some(clients) = &mut self.running else { return };
+        // Drop what the clients saw before.
+        clients.workload.take_measured_sample(now.since(clients.workload.started));
+        clients.advance = Some((now, ReadCounts::default()));
+    }
+
+    pub(super) fn end_advance(&mut self, now: Time) {
+        let Some(clients) = &mut self.running else { return };
+        self.measurement = clients.end_advance(now).or(self.measurement);
     }
 
     /// Ends an interval of the clients' report.
@@ -282,25 +307,29 @@ impl WorkloadState {
         answer: &Result<OpReport, Error>,
         took: Duration,
     ) -> bool {
+        if let Ok(OpReport::Read(read)) = answer {
+            self.count_read(id, read);
+        }
         let Some(clients) = &mut self.running else { return false };
         let Some(attempt) = clients.waiting.remove(&id) else { return false };
-
-        if let Ok(OpReport::Read(report)) = answer {
-            if report.missed.is_some() {
-                clients.stale_reads += 1;
-            }
-            match report.source {
-                Some(ValueSource::Cache) => clients.cache.hits += 1,
-                Some(ValueSource::Disk) => clients.cache.misses += 1,
-                None => {}
-            }
-        }
 
         let began = world.now - took;
         clients.end_attempt(world, observers, attempt, answer.as_ref(), began);
         observers.history.on_answer(id, answer, world.now);
         self.end_if_idle(world, observers);
         true
+    }
+
+    fn count_read(&mut self, id: OperationId, read: &ReadReport) {
+        match &mut self.running {
+            Some(clients) if clients.waiting.contains_key(&id) => {
+                clients.reads.add(read);
+                if let Some((_, reads)) = &mut clients.advance {
+                    reads.add(read);
+                }
+            }
+            _ => self.other_reads.add(read),
+        }
     }
 
     /// Delivers the report of the clients, if they have nothing left to do.
@@ -318,9 +347,10 @@ impl WorkloadState {
 
         let took = world.now.since(clients.workload.started);
         self.last_sample = clients.workload.take_sample(took);
+        self.measurement = clients.end_advance(world.now).or(self.measurement);
 
         let mut report = clients.workload.report(took);
-        report.stale = Some(clients.stale_reads);
+        report.stale = Some(clients.reads.stale);
         let was_cleared = world.topology.record().cleared_before != clients.cleared_before;
         if let Some(increments) = &mut report.increments
             && !was_cleared
@@ -340,12 +370,19 @@ impl WorkloadState {
             report.existing_keys = Some(report.options.keys + clients.other_keys.len() as u64);
         }
         report.preloaded = Some(clients.preloaded);
-        report.cache = Some(clients.cache);
+        report.cache = Some(clients.reads.cache);
         report.total.busiest = clients.busiest;
         if let (Some(faults), Some(last)) = (observers.faults.take(), report.intervals.last()) {
             report.faults = faults.until(last.to);
         }
-        self.last_goodput = Some((self.runs, report.total.goodput()));
+
+        if self.measurement.is_none()
+            && let Some(sample) = report.as_sample()
+        {
+            let began = clients.workload.started;
+            self.measurement = Some(Measurement { began, sample, reads: clients.reads });
+        }
+        self.increments = report.increments;
         self.ended = Some(report);
     }
 }
@@ -358,12 +395,13 @@ struct SimulatedClients {
     other_keys: Vec<Vec<u8>>,
     /// The number of keys that were written before the run, so that reads find values.
     preloaded: u64,
-    cache: CacheReads,
+    reads: ReadCounts,
+    /// The start of the `advance` in progress, and the reads since then.
+    advance: Option<(Time, ReadCounts)>,
     rng: Rng,
     /// The attempts that have no answer yet.
     waiting: BTreeMap<OperationId, Attempt>,
     scheduled_turns: usize,
-    stale_reads: u64,
     /// The number of puts that read repair has sent.
     write_backs: u64,
     /// The version of the last `clear --data` before the run.
@@ -422,6 +460,13 @@ impl WorkDone {
 }
 
 impl SimulatedClients {
+    /// Returns what the clients saw during the `advance` in progress, if they ran in it.
+    fn end_advance(&mut self, now: Time) -> Option<Measurement> {
+        let (began, reads) = self.advance.take()?;
+        let sample = self.workload.take_measured_sample(now.since(self.workload.started))?;
+        Some(Measurement { began, sample, reads })
+    }
+
     /// Returns the key with this number, unless it is one of the clients' own. The own keys have
     /// the lowest numbers, and `other_keys` follow.
     fn other_key(&self, number: u64) -> Option<&Vec<u8>> {

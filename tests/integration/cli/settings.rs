@@ -198,12 +198,15 @@ fn rates_agree_with_counts() {
             "{report}"
         );
 
-        let rate =
-            grouped((ok as f64 * 1e6 / report["total"]["to_us"].as_f64().unwrap()).round() as u64);
+        // In so short a run, the late successes are many, and are reported apart.
+        let timely = ok - report["late_successes"].as_u64().unwrap();
+        let seconds = report["total"]["to_us"].as_f64().unwrap() / 1e6;
+        let [rate, goodput] =
+            [ok, timely].map(|count| grouped((count as f64 / seconds).round() as u64));
         let output = printed(&commands, &[]);
         for part in [
-            format!("\n{ok} requests succeeded in 5.0 ms ({rate} per second)"),
-            format!("{rate} requests offered, {rate} attempts, {rate} successes"),
+            format!("\n{timely} requests succeeded in 5.0 ms ({goodput} per second)"),
+            format!("{rate} requests offered, {rate} attempts, {goodput} successes"),
         ] {
             assert!(output.contains(&part), "{part}: {output}");
         }
@@ -219,7 +222,9 @@ fn report_names_successes_of_draining_queue() {
         )
     };
     let overloaded = report(150);
-    assert!(overloaded.contains("after the load had ended. Until then, 9"), "{overloaded}");
+    for part in [" s (98 per second)", "more succeeded only after the load had ended."] {
+        assert!(overloaded.contains(part), "{overloaded}");
+    }
     assert!(!report(50).contains("after the load"));
 }
 

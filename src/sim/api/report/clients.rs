@@ -204,6 +204,16 @@ impl ClientsReport {
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
+
+    /// Returns the whole run as a sample, unless it took no time.
+    pub(crate) fn as_sample(&self) -> Option<ClientsSample> {
+        let LoadInterval { to: ran, successes, failures, p50, p99, .. } = self.total;
+        if ran == Duration::ZERO {
+            return None;
+        }
+        let late_successes = self.late_successes;
+        Some(ClientsSample { ran, successes, late_successes, failures, p50, p99 })
+    }
 }
 
 /// The increments that clients sent, compared with the rise of their counters.
@@ -216,6 +226,13 @@ pub struct Increments {
     /// The sum of the counters at the end; each began at 0. It is `None` if they were cleared, or
     /// if the newest value of one cannot be read.
     pub rise: Option<u64>,
+}
+
+impl Increments {
+    /// Returns the number of increments that are known to be lost, if the rise is known.
+    pub fn lost(&self) -> Option<u64> {
+        Some(self.acknowledged.saturating_sub(self.rise?))
+    }
 }
 
 /// The missing keys that simulated clients wrote before they started.
@@ -253,6 +270,12 @@ impl ClientsSample {
     /// would push goodput above capacity.
     pub fn goodput(&self) -> f64 {
         per_second(self.successes - self.late_successes, self.ran)
+    }
+
+    /// Returns the percentage of the requests that ended with an error, or `None` if none ended.
+    pub fn error_percent(&self) -> Option<f64> {
+        let ended = self.successes + self.failures;
+        if ended > 0 { Some(100.0 * self.failures as f64 / ended as f64) } else { None }
     }
 }
 

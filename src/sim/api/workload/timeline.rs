@@ -25,7 +25,17 @@ pub(super) struct Timeline {
     successes: OpStats,
     /// The same for all ended intervals together.
     earlier_successes: OpStats,
-    sample: OpenSample,
+    /// Indexed by [`Sampler`].
+    samples: [OpenSample; 2],
+}
+
+/// A reader of samples. Each has its own, so that looking does not change what is measured.
+#[derive(Clone, Copy, Debug)]
+pub enum Sampler {
+    /// What is shown along the way, such as a frame of `watch`.
+    Display,
+    /// The measures, which describe a whole `advance`.
+    Measures,
 }
 
 /// The requests that have ended since the last [sample](Timeline::take_sample) was taken.
@@ -34,6 +44,18 @@ struct OpenSample {
     from: Duration,
     requests: OpStats,
     late_successes: u64,
+}
+
+impl OpenSample {
+    fn add(&mut self, status: OpStatus, latency: Duration, is_late: bool) {
+        if status != OpStatus::Ok {
+            return self.requests.ended(status, None);
+        }
+        self.requests.ended(status, Some(latency));
+        if is_late {
+            self.late_successes += 1;
+        }
+    }
 }
 
 impl Timeline {
@@ -46,7 +68,7 @@ impl Timeline {
             current: LoadInterval::default(),
             successes: OpStats::default(),
             earlier_successes: OpStats::default(),
-            sample: OpenSample::default(),
+            samples: Default::default(),
         }
     }
 
@@ -67,22 +89,22 @@ impl Timeline {
         if status == OpStatus::Ok {
             self.current.successes += 1;
             self.successes.ended(status, Some(latency));
-            self.sample.requests.ended(status, Some(latency));
-            if self.interval_end().is_none() {
-                self.sample.late_successes += 1;
-            }
         } else {
             self.current.failures += 1;
-            self.sample.requests.ended(status, None);
+        }
+
+        let is_late = self.interval_end().is_none();
+        for sample in &mut self.samples {
+            sample.add(status, latency, is_late);
         }
     }
 
-    /// Returns what has happened since the previous call, or `None` if the last interval had ended
-    /// by then.
-    pub fn take_sample(&mut self, now: Duration) -> Option<ClientsSample> {
+    /// Returns what has happened since the previous call for `sampler`, or `None` if the last
+    /// interval had ended by then.
+    pub fn take_sample(&mut self, sampler: Sampler, now: Duration) -> Option<ClientsSample> {
         let next = OpenSample { from: now, ..OpenSample::default() };
         let OpenSample { from, requests, late_successes } =
-            std::mem::replace(&mut self.sample, next);
+            std::mem::replace(&mut self.samples[sampler as usize], next);
         let to = now.min(self.duration);
         if to <= from {
             return None;
