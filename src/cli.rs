@@ -13,6 +13,7 @@ mod run;
 mod setting_flags;
 mod shared;
 mod support;
+mod sweep;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ pub use self::run::print_error;
 use self::shared::{
     BailFlag, ConnectFlags, EngineFlags, FormatFlag, SaveFlag, SharedFlags, StorageFlags, TrustFlag,
 };
+use self::sweep::SweepFlags;
 use crate::benchmark;
 use crate::command::{
     FileAccess, escape, grammar, parse, paths, script_header, settings, split, topics, units,
@@ -72,6 +74,9 @@ fn command() -> Command {
         let subcommand = setting_flags::for_subcommand(subcommand);
         match subcommand.get_name() {
             "benchmark" => subcommand.mut_args(reworded_for_benchmark),
+            "sweep" => subcommand.mut_arg("save", |flag| {
+                flag.help("Save the plot as a picture (.svg), or with its table as a page (.html)")
+            }),
             _ => subcommand,
         }
     })
@@ -82,7 +87,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     check_subcommand(matches).map_err(invalid)?;
     let cli = resolve_flags(matches)?;
     cli.check_values().map_err(invalid)?;
-    run::run(cli, format)
+    run::run(cli, innermost(matches), format)
 }
 
 /// Returns the parsed arguments, with the shared flags that apply to this run in `Cli::shared`.
@@ -95,12 +100,21 @@ fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     let mut given = setting_flags::given(innermost(matches));
 
     // The `# with:` line of a script supplies the flags that the command line lacks.
-    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) =
-        &cli.action
+    if let Some(
+        CliCommand::Run { file, .. }
+        | CliCommand::Ui { script: Some(file), .. }
+        | CliCommand::Sweep { flags: SweepFlags { file: Some(file), .. }, .. },
+    ) = &cli.action
         && !paths::is_stream(file)
     {
         let access = FileAccess::for_script(Some(file), cli.shared.trust.value);
         given = given.or(script_header::from_file(file, &access).map_err(invalid)?);
+    }
+
+    // The flags of a sweep may be valid only together with its varied settings.
+    if let Some(CliCommand::Sweep { .. }) = cli.action {
+        cli.shared.settings = given;
+        return Ok(cli);
     }
 
     let defaults = match &cli.action {
@@ -158,8 +172,10 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
         return Err(problem);
     }
-    if format_of(matches) == benchmark::Format::Csv && subcommand != Some("benchmark") {
-        return Err("only `benchmark` supports `--format csv`".into());
+    if format_of(matches) == benchmark::Format::Csv
+        && !matches!(subcommand, Some("benchmark" | "sweep"))
+    {
+        return Err("only `benchmark` and `sweep` support `--format csv`".into());
     }
     Ok(())
 }
@@ -288,6 +304,21 @@ enum CliCommand {
         #[command(flatten)]
         shared: Box<SharedFlags>,
     },
+    /// Run a script with several values and seeds, and show the results as a table and a plot
+    #[command(after_help = "Example:\n  \
+        kvsim sweep --capacity 1000 --vary rate 200 600 1000 --measure p99 \\\n    \
+        -c 'clients --rate {rate}; advance 3s'\n\
+        For more, run `kvsim guide experiments`.")]
+    Sweep {
+        #[command(flatten)]
+        flags: SweepFlags,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        trust: TrustFlag,
+        #[command(flatten)]
+        save: SaveFlag,
+    },
     /// Show a tour of kvsim in 8 chapters
     Demo {
         /// Show only the chapter with this number
@@ -412,7 +443,9 @@ impl CliCommand {
         match self.clone() {
             Self::Run { shared, .. } => *shared,
             Self::Demo { save, .. } => SharedFlags { save, ..none },
-            Self::Lesson { format, trust, save, .. } => SharedFlags { format, trust, save, ..none },
+            Self::Lesson { format, trust, save, .. } | Self::Sweep { format, trust, save, .. } => {
+                SharedFlags { format, trust, save, ..none }
+            }
             Self::Ui { storage, trust, save, .. } => SharedFlags { storage, trust, save, ..none },
             Self::Benchmark { format, engines, connection, .. } => {
                 SharedFlags { format, engines, connection, ..none }

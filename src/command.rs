@@ -41,6 +41,7 @@ pub(crate) mod script_header;
 pub mod settings;
 pub mod split;
 pub(crate) mod suggest;
+pub mod sweep;
 pub(crate) mod topics;
 mod transaction;
 pub mod units;

@@ -38,6 +38,7 @@ pub(crate) mod signal;
 pub(crate) mod spinner;
 mod standalone;
 mod status;
+mod sweep;
 mod ui;
 mod watch;
 
@@ -62,6 +63,7 @@ use self::script::Batch;
 pub(crate) use self::standalone::run_balance;
 use self::status::Flow;
 pub use self::status::{ReplError, SessionStatus};
+pub(crate) use self::sweep::run_sweep;
 pub(crate) use self::ui::run_ui;
 use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, ParsedCommand, Response};

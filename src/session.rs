@@ -18,6 +18,7 @@ pub mod side_thread;
 pub mod simulation;
 mod snapshot;
 mod spool;
+pub mod sweep;
 mod tracked_disk;
 mod verdict;
 

@@ -62,6 +62,7 @@ A distributed key-value store for learning: use it, break it, rewind it.
   kvsim lesson       learn with questions and exercises
   kvsim ui           watch a cluster in the browser
   kvsim run FILE     run a script (`kvsim -c 'put a 1; get a'` runs one line)
+  kvsim sweep        run a script with several settings, and plot the results
   kvsim node PORT    run a node as a real process (`kvsim client` talks to it)
   kvsim balance      show how evenly keys spread over the nodes
 

@@ -1,10 +1,12 @@
 //! Runs a subcommand and reports fatal errors.
 
 use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
 use std::process::{self, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use clap::ArgMatches;
 use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{Diagnostic, ErrorCode};
 
@@ -19,10 +21,15 @@ use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, Ses
 use crate::server::node;
 
 /// Runs the subcommand, or a session if there is none. The arguments must already be validated.
-pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
+/// `matches` has those of the subcommand.
+pub(super) fn run(
+    cli: Cli,
+    matches: &ArgMatches,
+    format: OutputFormat,
+) -> anyhow::Result<SessionStatus> {
     let Cli { action, commands, interactive, demo, no_pause, remove_prefix, shared } = cli;
     if let Some(action) = action {
-        return run_subcommand(action, &shared, format);
+        return run_subcommand(action, &shared, matches, format);
     }
 
     let input = if interactive { LineSource::Prompt } else { commands_or_stdin(commands) };
@@ -42,6 +49,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
 fn run_subcommand(
     action: CliCommand,
     shared: &SharedFlags,
+    matches: &ArgMatches,
     format: OutputFormat,
 ) -> anyhow::Result<SessionStatus> {
     let options = |input| shared.session(input, format);
@@ -49,10 +57,15 @@ fn run_subcommand(
         CliCommand::Run { file, demo: true, no_pause, .. } => {
             repl::demo(None, !no_pause, &options(LineSource::File(file)))?
         }
-        CliCommand::Run { file, .. } => {
-            let is_stdin = paths::is_stream(&file);
-            let input = if is_stdin { LineSource::Piped } else { LineSource::File(file) };
-            run_session(shared, &options(input))?
+        CliCommand::Run { file, .. } => run_session(shared, &options(file_or_stdin(file)))?,
+        CliCommand::Sweep { flags, .. } => {
+            let sweep = flags.sweep(matches).map_err(|error| ReplError::Script(error.into()))?;
+            let input = match flags.file {
+                Some(file) => file_or_stdin(file),
+                None => commands_or_stdin(flags.commands),
+            };
+            let is_csv = shared.format.value == benchmark::Format::Csv;
+            repl::run_sweep(sweep, &options(input), is_csv)?
         }
         CliCommand::Demo { chapter, no_pause, .. } => {
             repl::demo(chapter, !no_pause, &options(LineSource::Standard))?
@@ -97,6 +110,10 @@ fn run_subcommand(
         CliCommand::Man { command } => show_man_page(command)?,
     };
     Ok(status)
+}
+
+fn file_or_stdin(file: PathBuf) -> LineSource {
+    if paths::is_stream(&file) { LineSource::Piped } else { LineSource::File(file) }
 }
 
 /// Returns the text of `-c` as the input, or standard input if there is none.
@@ -175,8 +192,10 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
         }
     }
 
-    let contradicts_directory = diagnostic.code == Some(ErrorCode::SettingConflict);
-    if contradicts_directory { SessionStatus::WrongArguments } else { SessionStatus::Failed }
+    match diagnostic.code {
+        Some(ErrorCode::SettingConflict | ErrorCode::Usage) => SessionStatus::WrongArguments,
+        _ => SessionStatus::Failed,
+    }
 }
 
 /// Describes the error of any subcommand.

@@ -12,7 +12,7 @@ use crate::command::{FileAccess, latency};
 /// Adds the flags of the settings that `subcommand` takes.
 pub(super) fn for_subcommand(subcommand: Command) -> Command {
     match subcommand.get_name() {
-        "run" | "ui" => all(subcommand),
+        "run" | "sweep" | "ui" => all(subcommand),
         "demo" => seed(subcommand),
         "benchmark" => add(subcommand, |setting| !matches!(setting.name, "zones" | "max-value")),
         "node" => add(subcommand, |setting| setting.scope >= Scope::Nodes),

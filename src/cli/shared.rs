@@ -119,7 +119,7 @@ pub(super) struct EphemeralFlag {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct FormatFlag {
-    /// Output format (`json` prints one object per line, and `csv` is only for `benchmark`)
+    /// Output format (`json` prints one object per line, and `csv` is for `benchmark` and `sweep`)
     #[arg(
         id = "format",
         long,

@@ -20,6 +20,7 @@ mod show;
 mod status;
 mod storage;
 mod store;
+pub(crate) mod sweep;
 pub mod text;
 mod tips;
 mod transaction;

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::grammar::HelpSubject;
 use super::settings::{Setting, SettingReport, SettingValue};
+use super::sweep::SweepReport;
 
 /// The response of one command. The doc of each variant names the command. `now` is always virtual
 /// time, and `notes` are sentences for the user. With `verbose`, the text also has hashes, versions
@@ -220,6 +221,9 @@ pub enum Response {
     /// `clients`, when they have ended
     #[serde(skip)]
     ClientsEnded(Box<ClientsReport>),
+    /// `sweep`
+    #[serde(skip)]
+    Swept(Box<SweepReport>),
     /// `config`, and `config NAME`
     #[serde(skip)]
     Settings(Vec<SettingReport>),
@@ -566,6 +570,8 @@ pub enum Milestone {
     Dumped(u64, u64),
     /// The percentage done of a ring change, a repair or a `check`.
     Percent(u8),
+    /// The finished runs of a sweep, and the total.
+    Ran(u64, u64),
     /// The keys that `check` has read back, and the total.
     Checked(u64, u64),
     /// The virtual time that `advance` or `goto` has covered, and the total.

@@ -112,6 +112,13 @@ impl Setting {
         (self.get)(config)
     }
 
+    /// Returns true if both are the same setting, or one is a shorthand for the other.
+    pub(crate) fn overlaps(&self, other: &Setting) -> bool {
+        self.name == other.name
+            || self.stands_for.contains(&other.name)
+            || other.stands_for.contains(&self.name)
+    }
+
     pub(crate) fn report(&'static self, config: &ClusterConfig) -> SettingReport {
         SettingReport { setting: self, value: self.value(config), meaning: (self.meaning)(config) }
     }

@@ -14,6 +14,11 @@ pub trait Driver {
         Ok(())
     }
 
+    /// Refuses a command in the scripts that run under this driver, however deeply they are nested.
+    fn allow_in_script(&self, _: &ParsedCommand) -> Result<(), CommandError> {
+        Ok(())
+    }
+
     /// Returns the line editor, if the driver is interactive.
     fn editor(&mut self) -> Option<&mut LineEditor> {
         None

@@ -36,6 +36,8 @@ pub struct Printer {
     buffer: Option<Vec<u8>>,
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
+    /// False if progress is not shown, although standard error may be a terminal.
+    shows_progress: bool,
     progress: Option<ProgressBar>,
     spinner: Option<Spinner>,
     /// The flag that cuts a long answer short on a terminal.
@@ -67,6 +69,7 @@ impl Printer {
             buffer: None,
             notes,
             note_style: style,
+            shows_progress: true,
             progress: None,
             spinner: None,
             interrupt: CtrlC::default(),
@@ -76,7 +79,8 @@ impl Printer {
 
     /// Returns a printer that discards everything.
     pub(super) fn silent() -> Printer {
-        Printer::to(OutputFormat::Text, Box::new(io::sink()), Box::new(io::sink()))
+        let printer = Printer::to(OutputFormat::Text, Box::new(io::sink()), Box::new(io::sink()));
+        Printer { shows_progress: false, ..printer }
     }
 
     /// Returns the style for responses, with the terminal's current width.
@@ -231,6 +235,9 @@ impl Printer {
     /// Draws a progress bar on standard error, if that is a terminal. If the format is JSON, `load`
     /// instead reports its progress as objects on the notes stream.
     pub(super) fn bar(&mut self, milestone: Milestone) {
+        if !self.shows_progress {
+            return;
+        }
         let (done, total, text) = match milestone {
             Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
                 let object =
@@ -244,6 +251,7 @@ impl Printer {
             }
             Milestone::Filled(done, total)
             | Milestone::Dumped(done, total)
+            | Milestone::Ran(done, total)
             | Milestone::Checked(done, total) => {
                 (done, total, format!("{} of {}", grouped(done), grouped(total)))
             }
@@ -263,7 +271,9 @@ impl Printer {
 
     /// Shows a spinner with the `name` of a command, if that takes long and draws no bar.
     pub(super) fn start_spinner(&mut self, name: &'static str) {
-        self.spinner = Some(Spinner::start(name));
+        if self.shows_progress {
+            self.spinner = Some(Spinner::start(name));
+        }
     }
 
     /// Removes the progress bar. Call it before writing to the streams directly.

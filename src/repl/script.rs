@@ -237,7 +237,12 @@ impl Driver for LineDriver<'_> {
             }
             .into());
         }
+        self.allow_in_script(parsed)?;
         self.access.check(parsed)
+    }
+
+    fn allow_in_script(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
+        self.outer.allow_in_script(parsed)
     }
 
     fn editor(&mut self) -> Option<&mut LineEditor> {

@@ -18,7 +18,7 @@ pub(crate) fn run_balance(
 
 /// Returns the status after printing a result. A reader that goes away, such as `head`, is not an
 /// error.
-fn status_after(printed: io::Result<()>) -> Result<SessionStatus, ReplError> {
+pub(super) fn status_after(printed: io::Result<()>) -> Result<SessionStatus, ReplError> {
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(SessionStatus::Done),

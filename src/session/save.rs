@@ -171,8 +171,8 @@ impl SaveTarget {
                 Err(not_written(&self.path, "this run has no history", "save it as .html"))
             }
             FileFormat::Picture => {
-                let hint = "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain` \
-                            or `clients` plot.";
+                let hint = "It shows the last `addnode`, `removenode`, `where`, `ring`, `explain`, \
+                            `clients` plot or `sweep`.";
                 self.write_text(&svg, hint, vec![])
             }
             FileFormat::Script => {

@@ -21,11 +21,11 @@ mod replay;
 mod script;
 mod shape;
 pub mod stored_settings;
+mod sweep;
 mod time_travel;
 
 use std::mem;
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use kvsim_core::ring::Member;
@@ -183,7 +183,7 @@ impl Session for Simulation {
             directory.check_usable()?;
         }
 
-        // Commands that replace the cluster are handled here. All others go to `apply`.
+        // Commands that replay the journal are handled here. All others go to `apply`.
         let now = self.cluster().now();
         let old_transaction = self.cluster().transactions().current().map(str::to_owned);
         let mut result = match parsed.command {
@@ -203,6 +203,7 @@ impl Session for Simulation {
             Command::Session(SessionCommand::Reset { confirmed }) => {
                 self.reset(confirmed, progress)
             }
+            Command::Session(SessionCommand::Sweep(sweep)) => self.sweep(sweep, progress),
             _ => return self.apply(typed, parsed, progress),
         };
 
@@ -217,7 +218,7 @@ impl Session for Simulation {
         // A replay must not run these commands again. Their entry keeps only the response, and for
         // a change of shape the configuration that the cluster now starts with.
         let action = match result {
-            Ok(Response::Replayed { .. }) => Action::Reshape(Rc::clone(&self.player.start)),
+            Ok(Response::Replayed { .. }) => Action::Reshape(Arc::clone(&self.player.start)),
             _ => Action::Nothing,
         };
         self.add(Entry { answer: self.capture(&result), ..Entry::new(typed, action) });
@@ -392,7 +393,7 @@ impl Simulation {
     /// Adds narration, such as a paragraph or a question, to the recording.
     pub fn narrate(&mut self, event: RecordedEvent) {
         self.add(Entry {
-            answer: Some(Rc::new(Narration { events: vec![event], picture: None })),
+            answer: Some(Arc::new(Narration { events: vec![event], picture: None })),
             ..Entry::default()
         });
     }
@@ -433,7 +434,7 @@ impl Simulation {
         self.discard_undone();
         // The response is empty, and `run_time` fills in the text and the action.
         let mut entry =
-            Entry { answer: Some(Rc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
+            Entry { answer: Some(Arc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
         entry.outcome.impact = Impact::Change;
         let may_stop = false;
         self.player.begin(&mut entry, may_stop);
@@ -629,8 +630,8 @@ impl Simulation {
 
     /// Returns `result` in the form that a recording shows, for an entry whose replay will not
     /// produce that result again.
-    fn capture(&self, result: &CommandResult) -> Option<Rc<Narration>> {
-        Some(Rc::new(Narration::from_result(result, self.cluster())))
+    fn capture(&self, result: &CommandResult) -> Option<Arc<Narration>> {
+        Some(Arc::new(Narration::from_result(result, self.cluster())))
     }
 
     /// Plays an entry that executes no command, and adds it to the journal.

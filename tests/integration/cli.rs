@@ -33,6 +33,7 @@ mod second_day;
 mod settings;
 mod simulate;
 mod skew;
+mod sweep;
 mod traffic;
 mod ui;
 mod zones;

@@ -12,6 +12,7 @@ use super::{
     Spec, TransactionCommand, find,
 };
 use crate::command::settings::{self, Change};
+use crate::command::sweep::{Sweep, Varied};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 
@@ -199,6 +200,15 @@ pub(super) fn config(args: &mut Args) -> Result<Command, UsageError> {
             Command::Session(SessionCommand::Reshape { change, confirmed: args.has("--yes") })
         }
     })
+}
+
+/// `sweep NAME VALUE..`
+pub(super) fn sweep(args: &mut Args) -> Result<Command, UsageError> {
+    let name = args.value(settings::find)?.name.to_owned();
+    let varied = vec![Varied { name, values: args.texts() }];
+    let measures = args.flag("--measure", |text| Some(text.to_owned()));
+    let sweep = Sweep::new(varied, args.flag("--seeds", count), measures.as_deref())?;
+    Ok(Command::Session(SessionCommand::Sweep(sweep)))
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.

@@ -11,6 +11,7 @@ use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage,
 
 use super::HelpSubject;
 use crate::command::settings::{Override, Setting};
+use crate::command::sweep::Sweep;
 
 /// A parsed command, grouped by what it needs in order to run.
 #[derive(Clone, Debug)]
@@ -268,6 +269,8 @@ pub enum SessionCommand {
     /// `config NAME VALUE`, for a setting of the cluster's shape: replays the session on a new
     /// cluster. In a data directory, it must be `confirmed` by `--yes` or at the terminal.
     Reshape { change: Override, confirmed: bool },
+    /// `sweep NAME VALUE..`, where the name is a setting
+    Sweep(Sweep),
     /// `check --history`
     CheckHistory,
     /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is
@@ -355,6 +358,7 @@ impl Command {
             SessionCommand::Help { .. }
             | SessionCommand::Back { .. }
             | SessionCommand::Reshape { .. }
+            | SessionCommand::Sweep(_)
             | SessionCommand::CheckHistory
             | SessionCommand::Save { .. }
             | SessionCommand::Source { .. }

@@ -187,3 +187,12 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
         "also reports each interval of this length, as a table and as plots (needs `--for`)",
     ),
 ];
+
+pub(super) const SWEEP_FLAGS: &[Flag] = &[
+    option(
+        "--measure",
+        required("A,B", ArgKind::Value),
+        "what to measure and plot (default: those that differ, see `help measures`)",
+    ),
+    option("--seeds", required("N", ArgKind::Count), "the runs for each value (default: 5)"),
+];

@@ -20,8 +20,8 @@ use super::flags::{
     AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
     FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, LEVEL, LOAD_FLAGS, NAMED_NODE,
     NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT, RING_CHANGE,
-    SETTING, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option, optional, required,
-    switch,
+    SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option, optional,
+    required, switch,
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
@@ -748,6 +748,18 @@ pub static SPECS: &[Spec] = &[
         )
         .example("config cache-entries 3")
         .build(build::config),
+    command(Time, "sweep", Need::Session, Looks, &[required("NAME", ArgKind::Setting), VALUE])
+        .brief("replay this session with several values of a setting")
+        .repeats(1)
+        .flags(SWEEP_FLAGS)
+        .on_nodes(USE_SIMULATOR)
+        .summary(
+            "Replays this session in memory for each value of a setting, with several seeds, and \
+             leaves it unchanged. Shows the mean and the range over the seeds, as a table and a \
+             plot. In your shell, `kvsim sweep` does the same for a script.",
+        )
+        .example("clients; kill node1; advance 1s; sweep write 1 2 3")
+        .build(build::sweep),
     command(Time, "clock", Need::Time, Looks, &[])
         .brief("show the virtual time")
         .on_engines(REAL_TIME)

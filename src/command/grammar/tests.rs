@@ -79,7 +79,8 @@ fn every_command_parses_with_all_arguments() {
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
                 if let Some(value) = flag.value {
-                    line += &format!(" {}", sample(value.kind));
+                    let word = if flag.name == "--measure" { "p99" } else { sample(value.kind) };
+                    line += &format!(" {word}");
                 }
             }
 

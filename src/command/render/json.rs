@@ -205,6 +205,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Checked { report, .. } => check(report),
         Response::Judged { verdict: judged, .. } => verdict(judged),
         Response::History(lines) => json!({ "lines": list(lines, |(_, line)| derived(line)) }),
+        Response::Swept(report) => super::sweep::json(report),
         Response::Findings(findings) => findings::json(findings),
         Response::Demonstrated(lines) => json!({ "lines": lines }),
         Response::Help(subject) | Response::HelpOnNodes(subject) => help(*subject),

@@ -20,8 +20,8 @@ use kvsim_sim::api::{
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, activity, balance, clients, explain, faults, findings,
-    membership, metrics, nodes, ring, ring_change, settings, show, status, storage, transaction,
-    verdict,
+    membership, metrics, nodes, ring, ring_change, settings, show, status, storage, sweep,
+    transaction, verdict,
 };
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
@@ -179,6 +179,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Help(subject) => help_text(out, *subject),
         Response::HelpOnNodes(subject) => help_on_nodes(out, *subject),
         Response::Balance(report) => balance::text(out, report),
+        Response::Swept(report) => findings::text(out, &sweep::findings(report)),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
         Response::Marked { solved, exercises, unsolved, missing } => {

@@ -16,7 +16,7 @@
 //! command, it undoes that command, and adds a copy of it that [stops](Stop) at that time.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
 use kvsim_sim::api::{ClusterConfig, RequestOptions, Spoils};
@@ -55,7 +55,7 @@ pub struct Entry {
     /// The bytes that the action has read from a file or a pipe.
     pub input: Option<KeptInput>,
     /// The response, if a replay cannot reproduce it.
-    pub answer: Option<Rc<Narration>>,
+    pub answer: Option<Arc<Narration>>,
     /// The outcome of the entry's last run.
     pub outcome: Outcome,
 }
@@ -72,7 +72,7 @@ pub enum Action {
     Spoil(LostStep),
     /// A change of shape, such as `config replicas 5`, with the configuration that results. The
     /// whole replay starts with that of the last such entry.
-    Reshape(Rc<ClusterConfig>),
+    Reshape(Arc<ClusterConfig>),
 }
 
 /// The point at which a command ends early.

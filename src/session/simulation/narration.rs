@@ -1,12 +1,15 @@
 //! The *narration* of a recording: each command and its output, as text. The *page* that plays the
 //! recording in a browser shows them beside the cluster's own events.
 
+use std::mem;
+
 use kvsim_core::types::Key;
 use kvsim_sim::api::AdminResult;
 use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
 use kvsim_sim::cluster::Cluster;
 
-use crate::command::render::{TextStyle, clients_with_plots, text};
+use crate::command::findings::Findings;
+use crate::command::render::{TextStyle, clients_with_plots, sweep, text};
 use crate::command::{CommandResult, Response, escape};
 use crate::page::{self, svg};
 
@@ -69,6 +72,11 @@ fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
             let (text, plots) = clients_with_plots(report, style);
             (text, plots.iter().map(svg::plot).collect())
         }
+        Ok(Response::Swept(report)) => {
+            let mut findings = sweep::findings(report);
+            let plots = mem::take(&mut findings.plots).iter().map(svg::plot).collect();
+            (text::render(&Response::Findings(Box::new(findings)), style), plots)
+        }
         Ok(Response::Judged { verdict, notes, .. }) => {
             let (text, pictures) =
                 page::verdict_with_pictures(&cluster.inspect().history(), verdict, notes);
@@ -89,6 +97,10 @@ fn picture(response: &Response) -> Option<Picture> {
         Response::Admin(AdminResult::Added(_) | AdminResult::Removed(_)) => Picture::Movement,
         Response::Explained { operation, key, put, explanation, .. } => {
             Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
+        }
+        Response::Swept(report) => {
+            let Findings { headline, plots, .. } = sweep::findings(report);
+            Picture::Svg(svg::plots(&headline, &plots))
         }
         Response::ClientsEnded(report) => {
             let (_, plots) = clients_with_plots(report, TextStyle::default());

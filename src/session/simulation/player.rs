@@ -16,7 +16,7 @@
 use std::hash::{Hash, Hasher};
 use std::iter;
 use std::path::Path;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Level, Time};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
@@ -47,7 +47,7 @@ use crate::session::{CtrlC, verdict};
 pub struct Player {
     pub cluster: Cluster,
     /// The configuration that the cluster started with, and a hash of its settings.
-    pub start: Rc<ClusterConfig>,
+    pub start: Arc<ClusterConfig>,
     pub start_hash: u64,
     /// The picture that `save FILE.svg` writes. Updated only while the cluster is recording.
     pub picture: Picture,
@@ -86,7 +86,7 @@ impl Player {
             cluster.records().start_recording();
         }
 
-        let start = Rc::new(cluster.config().clone());
+        let start = Arc::new(cluster.config().clone());
         let flags = settings::flags(settings::difference(&settings::defaults(), &start));
         let player = Player {
             cluster,

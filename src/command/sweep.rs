@@ -1,0 +1,215 @@
+//! A *sweep* repeats an experiment for several values of one or two names, each with several seeds.
+//!
+//! The experiment is a script (`kvsim sweep`), or the session so far (`sweep` at the prompt). A
+//! *run* is one combination of values with one seed, on its own cluster in memory. This module has
+//! the plan and the results; `session::sweep` executes the runs.
+
+use kvsim_core::types::ErrorCode;
+
+use super::findings::MAX_CURVES;
+use super::grammar::{FaultCommand, OperatorCommand, SessionCommand, SimulatorCommand};
+use super::measures::{self, MEASURES, Measure};
+use super::settings::{self, Setting};
+use super::{Command, UsageError, escape, suggest};
+
+/// The plan of a sweep.
+#[derive(Clone, Debug)]
+pub struct Sweep {
+    /// One or two. The first is the horizontal axis, and the second gives the curves.
+    pub varied: Vec<Varied>,
+    pub seeds: usize,
+    /// The measures that the user has asked for, if any.
+    pub chosen: Vec<&'static Measure>,
+}
+
+/// A setting, or a placeholder of a script, with its values as they were typed.
+#[derive(Clone, Debug)]
+pub struct Varied {
+    pub name: String,
+    pub values: Vec<String>,
+}
+
+/// The results of a sweep.
+#[derive(Debug)]
+pub struct SweepReport {
+    pub sweep: Sweep,
+    /// True if the experiment is the session, and not a script.
+    pub is_replay: bool,
+    /// The finished runs, by combination and then by seed. After Ctrl-C some are missing.
+    pub runs: Vec<Run>,
+}
+
+/// A finished run.
+#[derive(Debug)]
+pub struct Run {
+    /// Its index in [`Sweep::combinations`].
+    pub combination: usize,
+    pub seed: u64,
+    /// The value of each of [`Sweep::measures`], if the run had data for it.
+    pub results: Vec<Option<f64>>,
+}
+
+impl Sweep {
+    /// Checks a plan. `measures` is a list with commas. The values are not checked.
+    pub fn new(
+        varied: Vec<Varied>,
+        seeds: Option<usize>,
+        measures: Option<&str>,
+    ) -> Result<Sweep, UsageError> {
+        check_varied(&varied)?;
+
+        let seeds = seeds.unwrap_or(DEFAULT_SEEDS);
+        if !(1..=MAX_SEEDS).contains(&seeds) {
+            let problem = format!("`--seeds` must be from 1 to {MAX_SEEDS}");
+            return Err(invalid(problem, "choose another value"));
+        }
+
+        let mut chosen: Vec<&Measure> = Vec::new();
+        for name in measures.into_iter().flat_map(|list| list.split(',')) {
+            let measure = measures::find(name).ok_or_else(|| unknown_measure(name))?;
+            if chosen.iter().all(|other| other.name != measure.name) {
+                chosen.push(measure);
+            }
+        }
+        Ok(Sweep { varied, seeds, chosen })
+    }
+
+    /// Returns the measures that each run takes.
+    pub fn measures(&self) -> Vec<&'static Measure> {
+        if self.chosen.is_empty() {
+            MEASURES.iter().filter(|measure| measure.is_shown_by_default()).collect()
+        } else {
+            self.chosen.clone()
+        }
+    }
+
+    /// Returns each combination of values, with one value for each of `varied`. The last changes
+    /// fastest.
+    pub fn combinations(&self) -> Vec<Vec<&str>> {
+        let mut combinations = vec![Vec::new()];
+        for Varied { values, .. } in &self.varied {
+            let mut longer = Vec::new();
+            for start in &combinations {
+                longer.extend(values.iter().map(|value| [&start[..], &[value.as_str()]].concat()));
+            }
+            combinations = longer;
+        }
+        combinations
+    }
+
+    pub fn run_count(&self) -> usize {
+        self.varied.iter().map(|varied| varied.values.len()).product::<usize>() * self.seeds
+    }
+
+    /// Describes a combination: `read 1, write 2`.
+    pub fn describe(&self, values: &[&str]) -> String {
+        let pairs = self.varied.iter().zip(values).map(|(Varied { name, .. }, value)| {
+            format!("{name} {}", escape::abbreviated(value.as_bytes()))
+        });
+        pairs.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the name of the varied setting that `command` would overrule, if any.
+    pub fn overruled_by(&self, command: &Command) -> Option<&str> {
+        let set = settings_set_by(command);
+        let mut names = self.varied.iter().map(|varied| varied.name.as_str());
+        names.find(|name| {
+            settings::find(name).is_some_and(|varied| set.iter().any(|set| set.overlaps(varied)))
+        })
+    }
+}
+
+impl SweepReport {
+    /// Returns true if Ctrl-C has stopped the sweep.
+    pub fn is_partial(&self) -> bool {
+        self.runs.len() < self.sweep.run_count()
+    }
+}
+
+/// Returns true for the errors of a request that the cluster could not serve. In a sweep they are
+/// results, and all other errors are mistakes.
+pub fn is_failed_request(code: Option<ErrorCode>) -> bool {
+    matches!(
+        code,
+        Some(
+            ErrorCode::NoQuorum
+                | ErrorCode::Timeout
+                | ErrorCode::Unavailable
+                | ErrorCode::DiskFull
+                | ErrorCode::WriteFailed
+                | ErrorCode::ConditionFailed
+                | ErrorCode::StepFailed
+        )
+    )
+}
+
+/// Returns E401 for `sweep`.
+pub fn invalid(problem: impl Into<String>, hint: impl Into<String>) -> UsageError {
+    UsageError::BadSetting { command: "sweep", problem: problem.into(), hint: hint.into() }
+}
+
+/// Returns the error for a `value` that the setting `name` does not take.
+pub fn invalid_value(name: &str, value: &str, expected: &str) -> UsageError {
+    let value = escape::abbreviated(value.as_bytes());
+    invalid(
+        format!("'{value}' is not a valid value for `{name}` ({expected})"),
+        "choose another value",
+    )
+}
+
+fn check_varied(varied: &[Varied]) -> Result<(), UsageError> {
+    if varied.len() > MAX_VALUES.len() {
+        return Err(invalid("a sweep varies at most two names", "run several sweeps"));
+    }
+    if let [first, second] = varied
+        && first.name == second.name
+    {
+        let name = escape::abbreviated(first.name.as_bytes());
+        return Err(invalid(
+            format!("'{name}' is varied twice"),
+            "give all its values in one list",
+        ));
+    }
+
+    for (Varied { name, values }, max) in varied.iter().zip(MAX_VALUES) {
+        if name == "seed" {
+            return Err(invalid("every sweep varies the seed", "use `--seeds N` for more of them"));
+        }
+        if values.len() > max {
+            let name = escape::abbreviated(name.as_bytes());
+            let problem = format!("'{name}' has {} values, but the limit is {max}", values.len());
+            return Err(invalid(problem, "use fewer values, or put the longer list first"));
+        }
+    }
+    Ok(())
+}
+
+fn unknown_measure(name: &str) -> UsageError {
+    let hint = match suggest::nearest(name, MEASURES.iter().map(|measure| measure.name)) {
+        Some(nearest) => format!("did you mean `{nearest}`? `help measures` lists them all"),
+        None => "`help measures` lists them".to_owned(),
+    };
+    invalid(format!("there is no measure '{}'", escape::abbreviated(name.as_bytes())), hint)
+}
+
+/// Returns the settings that a command changes or overrides.
+fn settings_set_by(command: &Command) -> Vec<&'static Setting> {
+    match command {
+        Command::Simulator(SimulatorCommand::Configure(change))
+        | Command::Session(SessionCommand::Reshape { change, .. }) => vec![change.setting],
+        Command::Operator(OperatorCommand::Consistency { read, write }) => {
+            let levels = [("read", read), ("write", write)].into_iter();
+            levels
+                .filter(|(_, level)| level.is_some())
+                .map(|(name, _)| settings::named(name))
+                .collect()
+        }
+        Command::Fault(FaultCommand::Latency { .. }) => vec![settings::named("latency")],
+        _ => Vec::new(),
+    }
+}
+
+const DEFAULT_SEEDS: usize = 5;
+const MAX_SEEDS: usize = 1_000;
+/// The most values of the first name, which share an axis, and of the second.
+const MAX_VALUES: [usize; 2] = [100, MAX_CURVES];

@@ -1,0 +1,204 @@
+//! `kvsim sweep`, and `sweep` at the prompt. The wording of the results is in the golden script
+//! `sweep`, and their truth is tested in `experiments`.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use serde_json::Value;
+
+use crate::cli::{json, kvsim, objects, text};
+
+const LOAD: &str = "clients --rate {rate} --keys 20; advance 500ms";
+
+/// Runs `kvsim sweep FLAGS -c SCRIPT`, or without `-c` if the script is empty.
+fn sweep_in(folder: &Path, flags: &str, script: &str) -> Output {
+    let mut command = kvsim(folder);
+    command.arg("sweep").args(flags.split_whitespace());
+    if !script.is_empty() {
+        command.args(["-c", script]);
+    }
+    command.output().unwrap()
+}
+
+fn sweep(flags: &str, script: &str) -> Output {
+    sweep_in(&std::env::temp_dir(), flags, script)
+}
+
+fn runs(flags: &str, script: &str) -> Vec<Value> {
+    let output = sweep(&format!("{flags} --format json"), script);
+    assert!(output.status.success(), "{output:?}");
+    objects(&output.stdout)[0]["runs"].as_array().unwrap().clone()
+}
+
+#[test]
+fn run_with_the_seed_repeats_each_run() {
+    let runs = runs("--seed 7 --seeds 2 --vary rate 100 300 --vary write 1 3 --measure p99", LOAD);
+    let order: Vec<_> = runs
+        .iter()
+        .map(|run| format!("{} {} {}", run["rate"], run["write"], run["seed"]))
+        .collect();
+    assert_eq!(order[..5], ["100 1 7", "100 1 8", "100 3 7", "100 3 8", "300 1 7"]);
+    assert_eq!(order.len(), 8);
+
+    for run in runs {
+        let [rate, write, seed] = ["rate", "write", "seed"].map(|name| run[name].to_string());
+        let (replies, _) =
+            json(&LOAD.replace("{rate}", &rate), &["--write", &write, "--seed", &seed]);
+        assert_eq!(replies[1]["clients"]["p99_us"], run["p99_virtual_us"]);
+    }
+}
+
+#[test]
+fn session_and_script_give_the_same_runs() {
+    let script = "fill 50; clients --mix 100/0; kill @leader; advance 1s";
+    let (replies, _) = json(&format!("{script}; sweep cache-entries 0 10 --seeds 2"), &[]);
+    let replayed = replies.iter().find(|reply| reply["command"] == "sweep").unwrap();
+    assert_eq!(replayed["runs"], Value::from(runs("--vary cache-entries 0 10 --seeds 2", script)));
+    assert_ne!(replayed["runs"][0]["hit_rate_percent"], replayed["runs"][2]["hit_rate_percent"]);
+}
+
+#[test]
+fn sweep_leaves_the_session_unchanged() {
+    let [with, without] = ["sweep nodes 4 5 --seeds 1;", ""].map(|sweep| {
+        let commands =
+            format!("clients; advance 1s; put a 1; back; {sweep} redo; advance 1s; clock");
+        let (mut replies, errors) = json(&commands, &[]);
+        assert!(errors.iter().all(|error| error["ok"] != false), "{errors:?}");
+        replies.retain(|reply| reply["command"] != "sweep");
+        replies
+    });
+    assert_eq!(with, without);
+}
+
+#[test]
+fn session_sweep_starts_from_its_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let session = |commands| {
+        let flags = ["--data-dir", "d", "--format", "json", "-c", commands];
+        kvsim(folder.path()).args(flags).output().unwrap()
+    };
+    session("fill 30");
+
+    let output = session(
+        "get key1; get key1; sweep cache-entries 0 9 --measure hit_rate --seeds 1; sweep nodes 4",
+    );
+    let runs = &objects(&output.stdout)[2]["runs"];
+    assert_eq!([&runs[0]["hit_rate_percent"], &runs[1]["hit_rate_percent"]], [0, 50]);
+    assert!(text(&output.stderr).contains("comes from an earlier session"), "{output:?}");
+}
+
+#[test]
+fn session_sweeps_a_part_of_its_capacity() {
+    let commands = "config capacity 50; clients --keys 9; advance 2s; sweep queue 1 999 --seeds 1";
+    let (replies, _) = json(commands, &[]);
+    let runs = &replies[3]["runs"];
+    assert_ne!(runs[0]["p50_virtual_us"], runs[1]["p50_virtual_us"], "{runs}");
+}
+
+#[test]
+fn csv_has_a_row_for_each_run() {
+    let flags =
+        "--vary latency const:1 pareto:1,2 --seeds 1 --measure p50,no_quorum_share --format csv";
+    let output = sweep(flags, "fill 4; kill node1; kill node2");
+    let expected = "latency,seed,p50_virtual_us,no_quorum_share_percent\n\
+                    const:1,1,,100\n\"pareto:1,2\",1,,100\n";
+    assert_eq!(text(&output.stdout), expected);
+}
+
+#[test]
+fn bad_input_stops_before_the_first_run() {
+    for (flags, commands, problem) in [
+        ("--vary rat 1", "clients --rate {rate}", "did you mean `rate`"),
+        ("--vary nodes 3", "clients --rate {rate}", "no values"),
+        ("--vary nodes 3 x", "", "not a valid value"),
+        ("--vary rate 1 x", "clients --rate {rate}", "with rate x, line 2"),
+        ("--vary queue 1", "", "needs a capacity"),
+        ("--vary nodes 3 --measure p98", "", "did you mean `p99`"),
+        ("--vary nodes 3 --seeds 0", "", "`--seeds` must be"),
+        ("--vary nodes 3 --vary nodes 4", "", "varied twice"),
+        ("--vary nodes 3 --vary read 1 --vary write 1", "", "at most two"),
+        ("--vary seed 3", "", "`--seeds N`"),
+        ("--vary nodes 3", "config nodes 4", "sets `nodes` itself"),
+        ("--vary read 1", "consistency one", "sets `read` itself"),
+        ("--vary consistency one", "config write 1", "sets `consistency` itself"),
+        ("--vary latency exp:1", "latency 5ms", "sets `latency` itself"),
+        ("--vary nodes 3", "config seed 4", "sets `seed` itself"),
+        ("--vary nodes 3", "dump keys.tsv", "a sweep"),
+        ("--vary nodes 3", "save run.html", "a sweep"),
+        ("--vary nodes 3", "sweep read 1", "a sweep"),
+    ] {
+        // A run would take hours.
+        let output = sweep(flags, &format!("advance 1000h\n{commands}"));
+        assert_eq!(output.status.code(), Some(2), "{flags}: {output:?}");
+        assert!(text(&output.stderr).contains(problem), "{flags}: {output:?}");
+    }
+}
+
+#[test]
+fn error_names_the_first_run_that_has_it() {
+    let output = sweep("--vary nodes 5 4 3 --seed 3", "kill node1; kill node2; get a; kill node5");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("KV-E133]: with nodes 4 and seed 3: "), "{output:?}");
+}
+
+#[test]
+fn script_reads_only_its_files_and_writes_none() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name, contents| fs::write(folder.path().join(name), contents).unwrap();
+    let run = || sweep_in(folder.path(), "run.kvsim --vary read 1 --measure no_quorum_share", "");
+    write("keys.tsv", "a\t1\n");
+    write("writes.kvsim", "dump out.tsv");
+
+    write("run.kvsim", "# with: --nodes 1\nload keys.tsv; kill node1");
+    assert!(text(&run().stdout).contains(" 100\n"), "{:?}", run());
+    for refused in ["load ../keys.tsv", "source writes.kvsim", "load -"] {
+        write("run.kvsim", refused);
+        assert!(!run().status.success(), "{refused}");
+    }
+    assert!(!folder.path().join("out.tsv").exists());
+}
+
+#[test]
+fn plot_is_saved_from_both_front_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    sweep_in(folder.path(), "--vary rate 100 200 --measure p99 --save script.svg", LOAD);
+    let commands = "clients; advance 1s; sweep write 1 2 --measure p99; save session.svg";
+    kvsim(folder.path()).args(["-c", commands]).assert().success();
+    for name in ["script.svg", "session.svg"] {
+        let picture = fs::read_to_string(folder.path().join(name)).unwrap();
+        assert!(picture.contains("p99 (ms)"), "{name}: {picture}");
+    }
+}
+
+/// Writing to the pipe blocks until the last run has begun.
+#[cfg(unix)]
+#[test]
+fn interrupt_prints_the_finished_runs() {
+    use std::process::Command;
+
+    let folder = tempfile::tempdir().unwrap();
+    let cores = std::thread::available_parallelism().unwrap().get().min(90);
+    // All cores but one wait in a long run, so the last run begins only after the first has ended.
+    fs::write(folder.path().join("short.kvsim"), "fill 1").unwrap();
+    fs::write(folder.path().join("long.kvsim"), "advance 1000h").unwrap();
+    let last = folder.path().join("last.kvsim");
+    assert!(Command::new("mkfifo").arg(&last).status().unwrap().success());
+
+    let mut arguments = vec!["sweep", "-c", "source {part}.kvsim; advance 1ms", "--seeds", "1"];
+    arguments.extend(["--format", "json", "--vary", "part", "short"]);
+    arguments.extend(vec!["long"; cores - 1]);
+    arguments.push("last");
+    let child = crate::cli::exit::spawn(folder.path(), &arguments);
+    fs::write(last, "advance 1000h").unwrap();
+    assert!(
+        Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success()
+    );
+
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(130));
+    let runs = objects(&output.stdout)[0]["runs"].clone();
+    assert_eq!((runs.as_array().unwrap().len(), &runs[0]["part"]), (1, &"short".into()));
+}
