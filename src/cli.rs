@@ -26,6 +26,7 @@ use clap::{
 use clap_complete::Shell;
 use kvsim_core::types::MAX_NODES;
 use kvsim_sim::api::ClusterConfig;
+use kvsim_sim::api::balance::MAX_RINGS;
 
 pub use self::run::print_error;
 use self::shared::{
@@ -408,6 +409,14 @@ enum CliCommand {
         // With the full path of `Vec`, clap parses the list as one value.
         #[arg(long, value_name = "LIST", value_parser = vnode_counts)]
         vnodes: Option<std::vec::Vec<u16>>,
+        /// Average over this many rings with different node names
+        #[arg(
+            long,
+            value_name = "N",
+            default_value_t = 1,
+            value_parser = value_parser!(u16).range(1..=MAX_RINGS as i64)
+        )]
+        rings: u16,
         #[command(flatten)]
         format: FormatFlag,
     },

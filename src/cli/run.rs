@@ -95,9 +95,9 @@ fn run_subcommand(
             let input = commands_or_stdin(flags.commands);
             real::run_client(flags.peers, &shared.engine_settings(), &options(input))?
         }
-        CliCommand::Balance { nodes, vnodes, .. } => {
+        CliCommand::Balance { nodes, vnodes, rings, .. } => {
             let replicas = shared.settings.if_given("replicas", shared.config.replicas);
-            repl::run_balance(&BalanceOptions { nodes, vnodes, replicas }, format)?
+            repl::run_balance(&BalanceOptions { nodes, vnodes, replicas, rings }, format)?
         }
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();

@@ -14,9 +14,9 @@ use kvsim_core::types::{
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, ClientsOptions, ClientsReport, Error, Explanation, Fault, Inspection,
-    KeyAction, KeyCount, KeyRequest, KillStage, MetricsView, OpReport, RequestOptions,
-    RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
+    AdminCommand, Backend, ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode,
+    Explanation, Fault, Inspection, KeyAction, KeyCount, KeyRequest, KillStage, MetricsView,
+    OpReport, RequestOptions, RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
 };
 
 use super::bulk::{get, put};
@@ -548,6 +548,12 @@ fn change_fault(
         FaultCommand::Kill { name, at, power_loss } => {
             return Ok(kill(backend, name, at, power_loss)?);
         }
+        FaultCommand::KillRandom { count, at, power_loss } => {
+            let names = draw_running_nodes(backend, count)?;
+            let kill_node =
+                |backend: &mut dyn CommandBackend, name| kill(backend, name, at, power_loss);
+            return Ok(Response::KilledAtRandom(zone::kill_each(backend, names, kill_node)));
+        }
 
         // The other faults are all injected in the same way.
         FaultCommand::Pause { name } => Fault::Pause { node: name },
@@ -574,6 +580,24 @@ fn resume(backend: &mut dyn Backend, name: String) -> Result<Response, Error> {
     Ok(match report.waited {
         Some(_) => Response::Faulted(report),
         None => Response::Store(StoreResponse::Resumed(name)),
+    })
+}
+
+/// Draws the nodes of `kill --random`.
+fn draw_running_nodes(
+    backend: &mut dyn CommandBackend,
+    count: usize,
+) -> Result<Vec<String>, CommandError> {
+    let Some(cluster) = backend.simulator() else {
+        let instead = Some("name the node instead; `nodes` lists them");
+        return Err(
+            Error::Unsupported { what: "`kill --random`", on: "real nodes", instead }.into()
+        );
+    };
+    cluster.draw_running_nodes(count).ok_or_else(|| {
+        let message =
+            format!("too few nodes are running to kill {}", counted(count as u64, "node"));
+        Diagnostic::new(ErrorCode::Usage, message).hint("`nodes` shows which are running").into()
     })
 }
 

@@ -168,6 +168,9 @@ pub enum Response {
     /// `kill --power-loss`
     #[serde(skip)]
     PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },
+    /// `kill --random`, with the nodes in the order in which they were drawn
+    #[serde(skip)]
+    KilledAtRandom(Vec<NodeResult>),
     /// `kill zone:Z` and `restart zone:Z`, with the notes on all nodes
     #[serde(skip)]
     Zone { zone: String, results: Vec<NodeResult>, notes: Vec<String> },
@@ -462,7 +465,9 @@ impl Response {
         match self {
             Response::PutMany(results) => results.iter().all(|key| key.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|key| key.result.is_ok()),
-            Response::Zone { results, .. } => results.iter().all(|node| node.result.is_ok()),
+            Response::Zone { results, .. } | Response::KilledAtRandom(results) => {
+                results.iter().all(|node| node.result.is_ok())
+            }
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Findings(findings) => !findings.has_failed,

@@ -43,14 +43,22 @@ pub(super) fn kill(
     if names.is_empty() {
         return Err(Error::ZoneDown { zone });
     }
+    Ok(Response::Zone { zone, results: kill_each(backend, names, kill_node), notes: Vec::new() })
+}
 
+/// Calls `kill_node` for each of `names`, even if it fails for one.
+pub(super) fn kill_each(
+    backend: &mut dyn CommandBackend,
+    names: Vec<String>,
+    kill_node: impl Fn(&mut dyn CommandBackend, String) -> Result<Response, Error>,
+) -> Vec<NodeResult> {
     let mut results = Vec::new();
     for name in names {
         let result = kill_node(backend, name.clone());
         let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
         results.push(NodeResult { node: name, result });
     }
-    Ok(Response::Zone { zone, results, notes: Vec::new() })
+    results
 }
 
 /// Restarts the nodes of a zone that are down, or whose WAL has failed.

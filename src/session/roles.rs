@@ -10,7 +10,7 @@
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
 use crate::command::grammar::FaultCommand;
-use crate::command::{Command, CommandBackend, CommandError, CommandResult, zone};
+use crate::command::{Command, CommandBackend, CommandError, CommandResult, Response, zone};
 
 /// The state that the roles of a session depend on, besides its cluster.
 #[derive(Default)]
@@ -28,8 +28,12 @@ impl Roles {
         execute: impl FnOnce(&mut B, Command) -> CommandResult,
     ) -> CommandResult {
         self.resolve(&mut command, backend)?;
-        let faulted = faulted_node(&command);
+        let named = faulted_node(&command);
         let response = execute(backend, command)?;
+        let faulted = match &response {
+            Response::KilledAtRandom(results) => results.last().map(|result| result.node.clone()),
+            _ => named,
+        };
         // Only a success counts, because a replay may skip a command that was refused.
         if faulted.is_some() {
             self.last = faulted;

@@ -96,6 +96,8 @@ pub struct World {
     service_rng: Rng,
     /// Draws the duration of WAL commits.
     disk_rng: Rng,
+    /// Draws the nodes of `kill --random`.
+    pub(crate) victim_rng: Rng,
     /// The time that was last [saved](World::save_clock).
     clock_saved: Time,
     /// The newest time and term in the logs, if the cluster was reopened from a data directory.
@@ -131,6 +133,7 @@ impl World {
             queue_counts: QueueCounts::default(),
             service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
+            victim_rng: streams.stream("victims"),
             clock_saved: Time(0),
             reopened_after: None,
             interrupt,

@@ -25,6 +25,7 @@ mod partitions;
 mod pipes;
 mod platforms;
 mod prompt;
+mod random_kills;
 mod readme;
 mod render;
 mod save;

@@ -2,14 +2,14 @@
 //! Each is named after its command, and gets [`Args`] that are already valid one by one.
 
 use kvsim_core::types::{KeyChange, MAX_NODES, MAX_REPLICAS};
-use kvsim_sim::api::balance::BalanceOptions;
-use kvsim_sim::api::{ClientsOptions, KeyAction, Load, Preset};
+use kvsim_sim::api::balance::{BalanceOptions, MAX_RINGS};
+use kvsim_sim::api::{ClientsOptions, KeyAction, KillStage, Load, Preset};
 
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
-    ArgKind, Args, Command, InspectCommand, OperatorCommand, SessionCommand, SimulatorCommand,
-    Spec, TransactionCommand, find,
+    ArgKind, Args, Command, FaultCommand, InspectCommand, OperatorCommand, SessionCommand,
+    SimulatorCommand, Spec, TransactionCommand, find,
 };
 use crate::command::settings::{self, Change};
 use crate::command::sweep::{Sweep, Varied};
@@ -28,11 +28,30 @@ pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
     if replicas.is_some_and(|replicas| !(1..=MAX_REPLICAS).contains(&replicas)) {
         return Err(args.bad_flag("--replicas", "must be from 1 to 7"));
     }
+    let rings = args.flag("--rings", count).unwrap_or(1);
+    if !(1..=MAX_RINGS).contains(&rings) {
+        return Err(args.bad_flag("--rings", "must be from 1 to 1000"));
+    }
     Ok(Command::Inspect(InspectCommand::Balance(BalanceOptions {
         nodes: nodes.map(|nodes| nodes as u16),
         vnodes: args.flag("--vnodes", units::vnode_counts),
         replicas: replicas.map(|replicas| replicas as u8),
+        rings: rings as u16,
     })))
+}
+
+/// `kill ID` or `kill --random N`
+pub(super) fn kill(args: &mut Args) -> Result<Command, UsageError> {
+    let power_loss = args.has("--power-loss");
+    let at = args.flag("--at", KillStage::from_name);
+    match (args.optional_text(), args.flag("--random", count)) {
+        (Some(name), None) => Ok(Command::Fault(FaultCommand::Kill { name, at, power_loss })),
+        (None, Some(count)) => {
+            Ok(Command::Fault(FaultCommand::KillRandom { count, at, power_loss }))
+        }
+        (Some(_), Some(_)) => Err(args.bad_flag("--random", "cannot be used with a node's name")),
+        (None, None) => Err(args.missing("ID")),
+    }
 }
 
 /// `plan addnode NAME` or `plan removenode NAME..`

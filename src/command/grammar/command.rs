@@ -187,6 +187,8 @@ pub enum OperatorCommand {
 pub enum FaultCommand {
     /// `kill ID [--at STAGE] [--power-loss]`
     Kill { name: String, at: Option<KillStage>, power_loss: bool },
+    /// `kill --random N [--at STAGE] [--power-loss]`
+    KillRandom { count: usize, at: Option<KillStage>, power_loss: bool },
     /// `pause ID`
     Pause { name: String },
     /// `resume ID`
@@ -455,7 +457,8 @@ impl FaultCommand {
             | Self::Skew { name, .. }
             | Self::Disk { name, .. } => vec![name],
             Self::Partition { sides, .. } => sides.iter_mut().flatten().collect(),
-            Self::Heal { .. }
+            Self::KillRandom { .. }
+            | Self::Heal { .. }
             | Self::Drop { .. }
             | Self::Duplicate { .. }
             | Self::Latency { .. } => Vec::new(),

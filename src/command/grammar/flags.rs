@@ -119,6 +119,21 @@ pub(super) const LOAD_FLAGS: &[Flag] = &[
     VIA,
 ];
 
+pub(super) const KILL_FLAGS: &[Flag] = &[
+    switch("--power-loss", "also loses the writes that its log has not synced"),
+    option(
+        "--at",
+        required("STAGE", ArgKind::Stage),
+        "kills it at this stage of the next ring change: fencing, copying, reading, retiring, \
+         settled",
+    ),
+    option(
+        "--random",
+        required("N", ArgKind::Count),
+        "kills N running nodes instead of ID, and the seed decides which",
+    ),
+];
+
 pub(super) const BALANCE_FLAGS: &[Flag] = &[
     option(
         "--nodes",
@@ -131,6 +146,11 @@ pub(super) const BALANCE_FLAGS: &[Flag] = &[
         "numbers of virtual nodes to compare (default: `1,8,32,128` and the current one)",
     ),
     option("--replicas", required("N", ArgKind::Count), "replicas per key (default: as now)"),
+    option(
+        "--rings",
+        required("N", ArgKind::Count),
+        "averages over N rings with different node names (default: 1)",
+    ),
 ];
 
 pub(super) const CLIENTS_FLAGS: &[Flag] = &[

@@ -10,7 +10,7 @@
 //! real engine such as etcd. `repeats(n)` lets the last n arguments be repeated.
 
 use kvsim_core::types::KeyChange;
-use kvsim_sim::api::{DiskFault, HealScope, KeyAction, KillStage};
+use kvsim_sim::api::{DiskFault, HealScope, KeyAction};
 
 use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Data, Learn, Look, Ring, Session, Time};
@@ -18,10 +18,10 @@ use super::build::{self, count};
 use super::files::{dump, load};
 use super::flags::{
     AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
-    FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, LEVEL, LOAD_FLAGS, NAMED_NODE,
-    NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT, RING_CHANGE,
-    SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option, optional,
-    required, switch,
+    FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, KILL_FLAGS, LEVEL, LOAD_FLAGS,
+    NAMED_NODE, NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT,
+    RING_CHANGE, SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option,
+    optional, required, switch,
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
@@ -488,30 +488,17 @@ pub static SPECS: &[Spec] = &[
             }
             Ok(Command::Session(SessionCommand::CheckHistory))
         }),
-    command(Break, "kill", Need::Faults, Writes, &[NODE])
+    command(Break, "kill", Need::Faults, Writes, &[optional("ID", ArgKind::Node)])
         .brief("crash a node")
         .on_nodes("kill the node's process with `kill -9 PID` in your shell")
-        .flags(&[
-            switch("--power-loss", "also loses the writes that its log has not synced"),
-            option(
-                "--at",
-                required("STAGE", ArgKind::Stage),
-                "kills it at this stage of the next ring change: fencing, copying, reading, \
-                 retiring, settled",
-            ),
-        ])
+        .flags(KILL_FLAGS)
         .summary(
             "Kills a node's process, or a whole zone with `kill zone:Z`. The logs stay on disk. \
              After `--power-loss`, a node cannot know whether it lost writes, even if its log was \
              synced.",
         )
         .example("kill node2")
-        .build(|args| {
-            let name = args.text()?;
-            let power_loss = args.has("--power-loss");
-            let at = args.flag("--at", KillStage::from_name);
-            Ok(Command::Fault(FaultCommand::Kill { name, at, power_loss }))
-        }),
+        .build(build::kill),
     command(Break, "restart", Need::Administration, Writes, &[NODE])
         .brief("start a node again from its log")
         .on_nodes("start the node again with `kvsim node PORT` in your shell")

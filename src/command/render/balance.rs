@@ -33,26 +33,30 @@ pub(super) fn text(out: &mut TextWriter, report: &BalanceReport) {
         None => "the whole hash space".to_owned(),
     };
     let nodes = counted(report.ids.len() as u64, "node");
+    let fullest = format!("{:.2} times its fair share", main_row.fullest);
+    let on_average = if report.rings > 1 { " on average" } else { "" };
 
     if report.primaries_only {
-        out.lead(&format!(
-            "With {ring}, the fullest primary has {:.2} times its fair share.",
-            main_row.fullest
-        ));
+        out.lead(&format!("With {ring}, the fullest primary has {fullest}{on_average}."));
         out.dim(&format!(
             "Placed {keys} on {nodes}. Each holds every key, so only primaries count."
         ));
     } else {
-        out.lead(&format!(
-            "With {ring}, the fullest node has {:.2} times its fair share.",
-            main_row.fullest
-        ));
+        out.lead(&format!("With {ring}, the fullest node has {fullest}{on_average}."));
         out.dim(&format!(
             "Placed {keys} on {nodes}, with {}.",
             counted(report.replicas.into(), "replica")
         ));
     }
-    bars(out, &report.ids, main_row);
+    if report.rings > 1 {
+        // There are no bars, because on average every node has its fair share.
+        let rings = counted(report.rings.into(), "ring");
+        out.dim(&format!(
+            "The table shows the mean and the range of {rings} with different node names."
+        ));
+    } else {
+        bars(out, &report.ids, main_row);
+    }
 
     out.row("");
     out.table(["vnodes", "spread", "fullest", "keys moved"], 1, report.rows.iter().map(table_row));
@@ -67,7 +71,11 @@ fn table_row(row: &BalanceRow) -> [String; 4] {
         Some(vnodes) => grouped(vnodes.into()),
         None => MODULO.to_owned(),
     };
-    [placement, percent(row.spread), format!("{:.2}", row.fullest), percent(row.keys_moved)]
+    let fullest = match row.fullest_range {
+        Some((lowest, highest)) => format!("{:.2} ({lowest:.2} to {highest:.2})", row.fullest),
+        None => format!("{:.2}", row.fullest),
+    };
+    [placement, percent(row.spread), fullest, percent(row.keys_moved)]
 }
 
 /// Draws the load of each node. A large cluster shows only its fullest and its emptiest nodes.

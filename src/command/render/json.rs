@@ -181,6 +181,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             });
             merge([loss, optional("in_flight", orphans)])
         }
+        Response::KilledAtRandom(results) => {
+            json!({ "results": list(results, |node| node_result(node, base)) })
+        }
         Response::Zone { zone, results, .. } => {
             json!({ "zone": zone, "results": list(results, |node| node_result(node, base)) })
         }

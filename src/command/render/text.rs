@@ -123,7 +123,10 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::PowerLost { report, orphans, .. } => {
             killed(out, &report.node, Some(report), orphans)
         }
-        Response::Zone { results, .. } => node_results(out, results),
+        Response::KilledAtRandom(results) if results.is_empty() => out.lead("Killed no node."),
+        Response::Zone { results, .. } | Response::KilledAtRandom(results) => {
+            node_results(out, results)
+        }
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { activity, clients, now, change, in_flight } => {

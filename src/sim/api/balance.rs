@@ -4,6 +4,9 @@
 //! `addnode` on a cluster with those settings. Without keys, the shares are exact fractions of the
 //! hash space.
 //!
+//! The tokens depend only on the nodes' names, so one ring is a single sample, whatever the seed.
+//! Further samples come from renaming the nodes.
+//!
 //! Tests: `tests/integration/cli/balance.rs`.
 
 use std::collections::BTreeMap;
@@ -17,6 +20,9 @@ use super::fair_share::fair_shares_of_members;
 use super::movement::owners_by_modulo;
 use super::summary::{copies_by_node, shares, spread_and_maximum};
 
+/// The most rings that one row averages. Their mean is then within about 1% of the true one.
+pub const MAX_RINGS: usize = 1_000;
+
 /// The rings to compare. A field that is `None` comes from the cluster.
 #[derive(Clone, Debug)]
 pub struct BalanceOptions {
@@ -26,6 +32,9 @@ pub struct BalanceOptions {
     pub vnodes: Option<Vec<u16>>,
     /// The number of replicas per key, from 1 to 7.
     pub replicas: Option<u8>,
+    /// The number of rings that each row averages, from 1 to [`MAX_RINGS`]. The first has the
+    /// nodes' own names.
+    pub rings: u16,
 }
 
 /// The balance of several rings of the same nodes.
@@ -40,6 +49,8 @@ pub struct BalanceReport {
     pub primaries_only: bool,
     /// The number of keys, or `None` if the rows cover the whole hash space.
     pub keys: Option<u64>,
+    /// The number of rings that each row averages.
+    pub rings: u16,
     /// The node whose join [`BalanceRow::keys_moved`] describes.
     pub joiner: String,
     /// One row for each number of virtual nodes, then one for `hash mod N`.
@@ -53,7 +64,8 @@ pub struct BalanceReport {
     pub notes: Vec<String>,
 }
 
-/// The balance of one placement of the keys.
+/// The balance of one placement of the keys. With several rings, `spread`, `fullest` and
+/// `keys_moved` are their means, and `shares` and `loads` describe the first.
 #[derive(Debug, Serialize)]
 pub struct BalanceRow {
     /// The virtual nodes of a node of weight 1, or `None` for `hash mod N`.
@@ -62,6 +74,9 @@ pub struct BalanceRow {
     pub spread: f64,
     /// The highest load.
     pub fullest: f64,
+    /// The lowest and the highest `fullest` of a single ring, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fullest_range: Option<(f64, f64)>,
     /// The share of the keys that get a new primary when a node joins, from 0 to 1.
     pub keys_moved: f64,
     /// Each node's share of all copies, in the order of [`BalanceReport::ids`].
@@ -69,6 +84,24 @@ pub struct BalanceRow {
     /// Each node's share divided by its fair share, so 1 is a perfect balance.
     #[serde(skip)]
     pub loads: Vec<f64>,
+}
+
+impl BalanceRow {
+    /// Averages the rows of one or more rings.
+    fn mean(mut rings: Vec<BalanceRow>) -> BalanceRow {
+        let mean = |value: fn(&BalanceRow) -> f64| {
+            rings.iter().map(value).sum::<f64>() / rings.len() as f64
+        };
+        let fullest = || rings.iter().map(|ring| ring.fullest);
+        let range = (fullest().fold(f64::INFINITY, f64::min), fullest().fold(0.0, f64::max));
+        BalanceRow {
+            spread: mean(|ring| ring.spread),
+            fullest: mean(|ring| ring.fullest),
+            fullest_range: if rings.len() > 1 { Some(range) } else { None },
+            keys_moved: mean(|ring| ring.keys_moved),
+            ..rings.swap_remove(0)
+        }
+    }
 }
 
 impl BalanceReport {
@@ -110,7 +143,9 @@ impl BalanceInput {
 
         let mut rows = Vec::new();
         for &vnodes in &vnode_counts {
-            rows.push(self.ring_row(vnodes, &joiner, check_interrupt)?);
+            let rings = (0..options.rings)
+                .map(|ring| self.ring_row(vnodes, ring, &joiner, check_interrupt));
+            rows.push(BalanceRow::mean(rings.collect::<Result<_, _>>()?));
         }
         rows.push(self.modulo_row(&joiner));
 
@@ -120,6 +155,7 @@ impl BalanceInput {
             replicas: self.replicas,
             primaries_only: self.is_fully_replicated(),
             keys: if self.keys.is_empty() { None } else { Some(self.keys.len() as u64) },
+            rings: options.rings,
             joiner: joiner.name.to_string(),
             rows,
             main_row: cluster_row.unwrap_or(vnode_counts.len() - 1),
@@ -127,15 +163,16 @@ impl BalanceInput {
         })
     }
 
-    /// Measures the ring on which a node of weight 1 has `vnodes` virtual nodes.
+    /// Measures ring number `ring`, on which a node of weight 1 has `vnodes` virtual nodes.
     fn ring_row(
         &self,
         vnodes: u16,
+        ring: u16,
         joiner: &Member,
         check_interrupt: &dyn Fn() -> Result<(), Error>,
     ) -> Result<BalanceRow, Error> {
-        let mut members: Vec<Member> =
-            self.members.iter().map(|member| self.scaled(member, vnodes)).collect();
+        let on_ring = |member| renamed(self.scaled(member, vnodes), ring);
+        let mut members: Vec<Member> = self.members.iter().map(on_ring).collect();
         // As in `stats`, a fair share follows from the virtual nodes that a member really gets.
         let fair_shares = fair_shares_of_members(&members, self.counted_replicas().into());
         let fractions = self.key_fractions(&members, self.counted_replicas());
@@ -143,7 +180,7 @@ impl BalanceInput {
 
         // On a ring, keys move only to the joiner. So the keys with a new primary are those that
         // the joiner holds when each key has one replica.
-        members.push(self.scaled(joiner, vnodes));
+        members.push(on_ring(joiner));
         let keys_moved = self.key_fractions(&members, 1).get(&joiner.id).copied().unwrap_or(0.0);
         check_interrupt()?;
         Ok(self.row(Some(vnodes), &fractions, &fair_shares, keys_moved))
@@ -212,7 +249,7 @@ impl BalanceInput {
         let loads: Vec<f64> =
             shares.iter().zip(fair_shares).map(|(share, fair)| share / fair).collect();
         let (spread, fullest) = spread_and_maximum(&loads);
-        BalanceRow { vnodes, spread, fullest, keys_moved, shares, loads }
+        BalanceRow { vnodes, spread, fullest, fullest_range: None, keys_moved, shares, loads }
     }
 
     fn is_fully_replicated(&self) -> bool {
@@ -253,6 +290,14 @@ impl BalanceInput {
     fn numbered_member(&self, number: u32) -> Member {
         Member::new(NodeId(number), format!("node{number}"), self.vnodes)
     }
+}
+
+/// Returns `member` with its name on ring number `ring`. On ring 0, that is its own.
+fn renamed(member: Member, ring: u16) -> Member {
+    if ring == 0 {
+        return member;
+    }
+    Member { name: format!("{}/{ring}", member.name).into(), ..member }
 }
 
 /// The number of nodes if neither the options nor the cluster have any.

@@ -20,6 +20,22 @@ impl Cluster {
         Ok(())
     }
 
+    /// Draws `count` different nodes that are not down, each with the same chance. The seed decides
+    /// which. Returns `None`, and draws nothing, if there are too few.
+    pub fn draw_running_nodes(&mut self, count: usize) -> Option<Vec<String>> {
+        let mut names: Vec<&str> = self.world.hosts.running().map(|(_, name, _)| name).collect();
+        if count > names.len() {
+            return None;
+        }
+
+        let mut drawn = Vec::new();
+        for _ in 0..count {
+            let index = self.world.victim_rng.below(names.len() as u64) as usize;
+            drawn.push(names.swap_remove(index).to_owned());
+        }
+        Some(drawn)
+    }
+
     /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in
     /// garbage.
     ///

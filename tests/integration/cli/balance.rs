@@ -56,6 +56,19 @@ fn balance_matches_theory() {
     assert_eq!(rows[3]["keys_moved"], 0.995);
 }
 
+/// N random tokens cut a ring into arcs, of which the longest is on average 1 + 1/2 + .. + 1/N
+/// times the mean. Its standard deviation is about 1.25, so that of 400 rings' mean is about 0.06.
+#[test]
+fn mean_of_many_rings_matches_theory() {
+    let line = "balance --nodes 100 --replicas 1 --vnodes 1 --rings 400 --format json";
+    let row = &objects(&subcommand(line).stdout)[0]["rows"][0];
+    let expected: f64 = (1..=100).map(|nth| 1.0 / f64::from(nth)).sum();
+    assert!((number(&row["fullest"]) - expected).abs() < 0.2, "{row}");
+    assert!((number(&row["keys_moved"]) - 1.0 / 101.0).abs() < 0.002, "{row}");
+    // The ring with the nodes' own names is one of them, and has 8.2.
+    assert!(number(&row["fullest_range"][0]) < 4.0 && number(&row["fullest_range"][1]) > 8.1);
+}
+
 /// A node has 1 to 4,096 virtual nodes, whatever its weight. That limit is not an imbalance.
 #[test]
 fn extreme_weights_do_not_distort_spread() {
@@ -71,7 +84,7 @@ fn extreme_weights_do_not_distort_spread() {
 
 #[test]
 fn subcommand_matches_empty_session() {
-    for line in ["balance", "balance --nodes 4 --vnodes 2,1 --replicas 2"] {
+    for line in ["balance", "balance --nodes 4 --vnodes 2,1 --replicas 2", "balance --rings 3"] {
         let output = subcommand(line);
         assert!(output.status.success(), "{output:?}");
         assert_eq!(text(&output.stdout), text(&run(line, &["--nodes", "0"]).stdout));
@@ -81,6 +94,7 @@ fn subcommand_matches_empty_session() {
 #[test]
 fn invalid_values_are_rejected() {
     let nodes_and_replicas = ["--nodes 0", "--nodes 1025", "--replicas 0", "--replicas 8"];
+    let rings = ["--rings 0", "--rings 1001"];
     let vnodes = [
         "--vnodes 0",
         "--vnodes 4097",
@@ -88,7 +102,7 @@ fn invalid_values_are_rejected() {
         "--vnodes 1,024",
         "--vnodes 1,2,3,4,5,6,7,8,9",
     ];
-    for flags in nodes_and_replicas.into_iter().chain(vnodes) {
+    for flags in nodes_and_replicas.into_iter().chain(vnodes).chain(rings) {
         let line = format!("balance {flags}");
         assert_eq!(subcommand(&line).status.code(), Some(2), "{line}");
         assert_eq!(json(&line, &[]).1[0]["code"], "KV-E401", "{line}");
@@ -98,7 +112,8 @@ fn invalid_values_are_rejected() {
 #[test]
 fn balance_fits_the_terminal() {
     for nodes in [1, 3, 10, 100] {
-        let options = BalanceOptions { nodes: Some(nodes), vnodes: None, replicas: Some(1) };
+        let options =
+            BalanceOptions { nodes: Some(nodes), vnodes: None, replicas: Some(1), rings: 1 };
         let mut report = BalanceReport::without_cluster(&options).unwrap();
         report.ids[0] = "n".repeat(63);
         let response = Response::Balance(report);
