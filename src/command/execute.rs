@@ -588,12 +588,7 @@ fn draw_running_nodes(
     backend: &mut dyn CommandBackend,
     count: usize,
 ) -> Result<Vec<String>, CommandError> {
-    let Some(cluster) = backend.simulator() else {
-        let instead = Some("name the node instead; `nodes` lists them");
-        return Err(
-            Error::Unsupported { what: "`kill --random`", on: "real nodes", instead }.into()
-        );
-    };
+    let cluster = backend.simulator().ok_or_else(|| unsupported("kill --random"))?;
     cluster.draw_running_nodes(count).ok_or_else(|| {
         let message =
             format!("too few nodes are running to kill {}", counted(count as u64, "node"));

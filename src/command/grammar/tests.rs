@@ -71,10 +71,11 @@ fn every_command_parses_with_all_arguments() {
                 line += &format!(" {}", sample(argument.kind));
             }
 
-            // `check` takes either --all or --history, a write takes one condition, and `clients`
-            // one kind of load.
+            // `check` takes either --all or --history, a write takes one condition, `clients` one
+            // kind of load, and `kill` either a node or --random.
             let conflicts = |name: &str| {
-                ["--history", "--rate", "--workload"].contains(&name) || name.starts_with("--if-")
+                ["--history", "--rate", "--workload", "--random"].contains(&name)
+                    || name.starts_with("--if-")
             };
             for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
