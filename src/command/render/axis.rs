@@ -88,9 +88,10 @@ impl PlotLayout {
         }
     }
 
-    /// Returns the ticks of the horizontal axis whose labels fit side by side, if the axis is as
-    /// long as `columns` characters. The labels are escaped, and long ones are clipped.
-    pub(crate) fn fitting_x_ticks(&self, columns: usize) -> Vec<(f64, String)> {
+    /// Returns the ticks of the horizontal axis in one or two rows, in which their labels fit side
+    /// by side if the axis is as long as `columns` characters. If two rows are not enough, ticks
+    /// are left out. The labels are escaped, and long ones are clipped.
+    pub(crate) fn x_tick_rows(&self, columns: usize) -> Vec<Vec<(f64, String)>> {
         let distance = match &self.x_ticks[..] {
             [(first, _), (second, _), ..] => second - first,
             _ => 1.0,
@@ -102,7 +103,8 @@ impl PlotLayout {
 
         let needed = widest(ticks.iter().map(|(_, label)| label)) + LABEL_GAP;
         let stride = (needed as f64 / room).ceil() as usize;
-        ticks.into_iter().step_by(stride).collect()
+        let row = |first| ticks.iter().skip(first).step_by(stride).cloned().collect();
+        if stride == 2 { vec![row(0), row(1)] } else { vec![row(0)] }
     }
 }
 
@@ -271,7 +273,7 @@ const MAX_MARKERS: usize = 24;
 const CURVE_DISTANCE: f64 = 0.014;
 /// The columns between two labels of the horizontal axis.
 const LABEL_GAP: usize = 1;
-/// A label of this many columns is never clipped. Its neighbours are left out instead.
+/// A label of this many columns is never clipped. Its neighbours make room instead.
 const UNCLIPPED_LABEL: usize = 16;
 /// A rounding error of this size adds no tick.
 const SLACK: f64 = 1e-9;

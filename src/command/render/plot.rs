@@ -135,23 +135,28 @@ fn draw_x_axis(
     let left = margin + AXIS_WIDTH;
     let columns = width - left;
     let mut axis = vec!['─'; columns];
-    let mut labels = String::new();
-    for (place, label) in layout.fitting_x_ticks(columns - 1) {
-        let column = nearest(place, columns);
-        let label_width = measure_text_width(&label);
-        // A label is centred on its tick, unless it would pass an edge.
-        let centred = (left + column).saturating_sub(label_width / 2);
-        let start = centred.clamp(1, width - label_width);
-        // A tick is left out if its label would touch the one before.
-        if start > measure_text_width(&labels) {
-            axis[column] = '┬';
-            labels = format!("{}{label}", pad_str(&labels, start, Alignment::Left, None));
+    let mut label_rows = Vec::new();
+    for ticks in layout.x_tick_rows(columns - 1) {
+        let mut labels = String::new();
+        for (place, label) in ticks {
+            let column = nearest(place, columns);
+            let label_width = measure_text_width(&label);
+            // A label is centred on its tick, unless it would pass an edge.
+            let centred = (left + column).saturating_sub(label_width / 2);
+            let start = centred.clamp(1, width - label_width);
+            // A tick is left out if its label would touch the one before.
+            if start > measure_text_width(&labels) {
+                axis[column] = '┬';
+                labels = format!("{}{label}", pad_str(&labels, start, Alignment::Left, None));
+            }
         }
+        label_rows.push(labels);
     }
 
-    let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
     let axis: String = axis.into_iter().collect();
-    for line in [format!("{:margin$} └{axis}", ""), labels, x_label] {
+    out.spans([(DIM, format!("{:margin$} └{axis}", ""))]);
+    let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
+    for line in label_rows.into_iter().chain([x_label]) {
         out.spans([(DIM, line)]);
     }
 }

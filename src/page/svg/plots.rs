@@ -110,13 +110,18 @@ impl Sheet {
         for (nth, line) in title.iter().enumerate() {
             self.upright_text((LEFT + ROW * nth as f64 + 6.0, y(0.5)), line);
         }
-        for (place, label) in layout.fitting_x_ticks(((right - left) / CHARACTER) as usize) {
-            self.stroke(&[(x(place), bottom), (x(place), bottom + 5.0)], AXIS, 1.0, SOLID);
-            // A label is centred on its tick, unless it would pass the right edge.
-            let centre = x(place).min(RIGHT + LEFT - width([&label]) / 2.0);
-            self.body.text((centre, bottom + 18.0), "middle dim", &label);
+        self.y = bottom + 7.0;
+        for ticks in layout.x_tick_rows(((right - left) / CHARACTER) as usize) {
+            let row = self.row(ROW);
+            for (place, label) in ticks {
+                self.stroke(&[(x(place), bottom), (x(place), bottom + 5.0)], AXIS, 1.0, SOLID);
+                // A label is centred on its tick, unless it would pass the right edge.
+                let centre = x(place).min(RIGHT + LEFT - width([&label]) / 2.0);
+                self.body.text((centre, row), "middle dim", &label);
+            }
         }
-        self.body.text((x(0.5), bottom + 44.0), "middle", &clipped(&plot.x_label, 70));
+        let row = self.row(ROW + 6.0);
+        self.body.text((x(0.5), row), "middle", &clipped(&plot.x_label, 70));
 
         for (curve, ((_, parts), pen)) in layout.curves.iter().zip(PENS).enumerate() {
             for bar in layout.error_bars.iter().filter(|bar| bar.curve == curve) {
@@ -133,7 +138,6 @@ impl Sheet {
                 }
             }
         }
-        self.y = bottom + 52.0;
     }
 
     /// Draws a vertical line with a cap at each end.

@@ -97,6 +97,7 @@ fn names_and_error_bars_are_drawn() {
     let plots = [
         (named(&["10", "100", "1000"], &[&[1.0, 4.0, 9.0], &[1.0, 2.0, 7.0]]), 80),
         (named(&["一つ", "二つ", "三つ", "四つ"], &[&[3.0, 4.0, f64::NAN, 2.0]]), 40),
+        (named(&["lan", "uniform:1,3", "pareto:1,1.5", "exp:1"], &[&[1.0; 4]]), 40),
         (named(&["a name that is much too long for its axis"], &[&[0.0][..]; MAX_CURVES]), 40),
         (Plot { error_bars: Vec::new(), ..named(&numbers, &[&roots]) }, 40),
     ];
