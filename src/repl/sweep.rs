@@ -61,7 +61,7 @@ pub(crate) fn run_sweep(
     let report = SweepReport { sweep, is_replay: false, runs };
     let is_partial = report.is_partial();
     let saved =
-        target.map(|it| it.write_findings("kvsim sweep", &render::sweep::findings(&report)));
+        target.map(|it| it.write_findings("kvsim sweep", &render::sweep::saved_findings(&report)));
     let printed = if is_csv {
         output.answers.write_all(&render::sweep::csv(&report))
     } else {

@@ -42,6 +42,19 @@ pub(crate) fn findings(report: &SweepReport) -> Findings {
     }
 }
 
+/// Like [`findings`], for a file. Its reader has not seen the command, so the headline says what
+/// the points and the error bars are.
+pub(crate) fn saved_findings(report: &SweepReport) -> Findings {
+    let findings = findings(report);
+    let names: Vec<_> = report.sweep.varied.iter().map(|varied| varied.name.as_str()).collect();
+    let seeds = plural(report.sweep.seeds, "seed");
+    let mut headline = format!("Mean and range over {seeds}, by {}.", names.join(" and "));
+    if report.is_partial() {
+        headline = format!("{headline} {}", findings.headline);
+    }
+    Findings { headline, ..findings }
+}
+
 pub(super) fn json(report: &SweepReport) -> Value {
     let names = field_names(report);
     let runs: Vec<Map<String, Value>> =

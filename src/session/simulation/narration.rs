@@ -99,7 +99,7 @@ fn picture(response: &Response) -> Option<Picture> {
             Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
         }
         Response::Swept(report) => {
-            let Findings { headline, plots, .. } = sweep::findings(report);
+            let Findings { headline, plots, .. } = sweep::saved_findings(report);
             Picture::Svg(svg::plots(&headline, &plots))
         }
         Response::ClientsEnded(report) => {

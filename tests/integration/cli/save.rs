@@ -613,11 +613,11 @@ fn dots_follow_the_stored_keys() {
     }
 }
 
-#[test]
-fn readme_command_reproduces_its_picture() {
+/// Returns the picture that the README's command saves as `name`.
+fn readme_picture(name: &str) -> String {
     let line = include_str!("../../../README.md")
         .lines()
-        .find(|line| line.contains("--save join.svg"))
+        .find(|line| line.contains(&format!("--save {name}")))
         .unwrap();
     let [flags, commands, _] =
         line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..]
@@ -625,7 +625,18 @@ fn readme_command_reproduces_its_picture() {
         panic!("{line}")
     };
     let arguments: Vec<&str> = flags.split_whitespace().chain([commands]).collect();
-    assert_eq!(saved("join.svg", &arguments).0, include_str!("../../../.github/join.svg"));
+    saved(name, &arguments).0
+}
+
+#[test]
+fn readme_command_reproduces_its_picture() {
+    assert_eq!(readme_picture("join.svg"), include_str!("../../../.github/join.svg"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn readme_sweep_reproduces_its_picture() {
+    assert_eq!(readme_picture("sweep.svg"), include_str!("../../../.github/sweep.svg"));
 }
 
 #[test]
@@ -723,6 +734,34 @@ fn overwriting_keeps_links_and_permissions() {
     let metadata = file.metadata().unwrap();
     assert!(metadata.len() > 0);
     assert!(metadata.permissions().mode() & 0o777 == 0o600);
+}
+
+const SWEEP: [&str; 7] = ["sweep", "-c", "fill 20", "--vary", "nodes", "1", "4"];
+
+#[test]
+fn sweep_is_saved_as_picture_or_page() {
+    let (svg, output) = saved("a.svg", &SWEEP);
+    assert!(svg.contains("Mean and range over 5 seeds, by nodes."), "{svg}");
+    assert!(output.contains("Saved a.svg"), "{output}");
+    assert!(saved("a.html", &SWEEP).0.contains(r#""command":"kvsim sweep"#));
+}
+
+#[test]
+fn save_path_is_checked_before_sweep() {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("old.svg"), "old").unwrap();
+    run(folder.path(), &["--data-dir", "data", "-c", "count"]);
+    for (name, why) in [
+        ("old.svg", "the file exists"),
+        ("a.edn", "or .svg"),
+        ("no/a.svg", "its directory"),
+        ("data/a.svg", "inside the data directory"),
+    ] {
+        let (_, output) = run(folder.path(), &[&SWEEP[..], &["--save", name]].concat());
+        assert!(output.contains(why), "{output}");
+        assert!(!output.contains("seeds"), "{output}");
+    }
+    assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
 }
 
 mod long {

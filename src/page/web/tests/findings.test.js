@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { assertAccessible, json, pageTest, save, serve, shows } from "./browser.js";
+import { assertAccessible, pageTest, save, serve, shows } from "./browser.js";
 
 const SWEEP = ["sweep", "--vary", "nodes", "1", "2", "--measure", "fullest", "-c", "fill 20"];
 const CLIENTS = "clients 2 --for 1s --every 250ms; advance 2s";
@@ -12,10 +12,9 @@ async function assertPlots(page) {
 }
 
 pageTest("a saved sweep has its command, headline, table and plot", async (page) => {
-  const [{ answer }] = json(...SWEEP);
   await page.goto(save(...SWEEP));
   await shows(page, "code", "kvsim sweep");
-  await shows(page, "h2", answer);
+  await shows(page, "h2", "Mean and range over 5 seeds, by nodes.");
   assert.equal(await page.locator("tbody tr:has(th):has(td)").count(), 2);
   await assertPlots(page);
   await assertAccessible(page);
