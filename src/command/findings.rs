@@ -60,11 +60,6 @@ impl Figure {
         Figure::new(field, heading, count, numbers::grouped(count))
     }
 
-    /// Returns a cell with a number, shown with three significant digits.
-    pub(crate) fn number(field: &'static str, heading: &str, number: f64) -> Figure {
-        Figure::new(field, heading, number, numbers::significant(number))
-    }
-
     /// Returns a cell with words.
     pub(crate) fn words(field: &'static str, heading: &str, words: &str) -> Figure {
         Figure::new(field, heading, words, words)

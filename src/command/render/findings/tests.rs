@@ -1,5 +1,6 @@
 use super::*;
 use crate::command::findings::{ErrorBar, MAX_CURVES, Plot, Scale};
+use crate::command::numbers::significant;
 use crate::command::render::TextStyle;
 
 fn shown(table: Option<FigureTable>, plot: Option<Plot>, style: TextStyle) -> String {
@@ -16,10 +17,11 @@ fn terminal(width: usize) -> TextStyle {
 
 fn table() -> FigureTable {
     let row = |(r, why)| {
+        let read = 0.657 * r as f64;
         vec![
             Figure::count("hidden", "", 7),
             Figure::count("r", "R", r),
-            Figure::number("read", "read\np99.9 ms", 0.657 * r as f64),
+            Figure::new("read", "read\np99.9 ms", read, significant(read)),
             Figure::new("fresh", "fresh at once", 0.439, "43.9 %"),
             Figure::words("why", "why", why),
         ]
