@@ -13,11 +13,15 @@ mod ring;
 mod scaling;
 mod wal;
 
+use std::path::Path;
+
 use serde_json::Value;
 
-use crate::cli::json;
+use crate::cli::{json, kvsim, parsed, text};
 
 const SEEDS: [u64; 3] = [1, 2, 3];
+/// The field of a sweep's run that has its goodput.
+const GOODPUT: &str = "goodput_per_second";
 
 /// The JSON output of one run of the program.
 struct Session {
@@ -81,6 +85,34 @@ impl Session {
     fn utilisation(&self) -> f64 {
         number(&self.report()["total"]["busiest"]["utilisation"])
     }
+}
+
+/// Returns the runs of a sweep over `commands`.
+#[track_caller]
+fn sweep(flags: &str, commands: &str) -> Vec<Value> {
+    println!("kvsim sweep {flags} -c '{commands}'");
+    let arguments: Vec<&str> = flags.split_whitespace().chain(["-c", commands]).collect();
+    sweep_in(&std::env::temp_dir(), &arguments)
+}
+
+/// Returns the runs of `kvsim sweep` in `folder`. There is at least one.
+#[track_caller]
+fn sweep_in(folder: &Path, arguments: &[&str]) -> Vec<Value> {
+    let mut command = kvsim(folder);
+    let output =
+        command.args(["sweep", "--format", "json"]).args(arguments).output().expect("the program");
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let runs = list(&parsed(&text(&output.stdout))["runs"]).to_vec();
+    assert!(!runs.is_empty());
+    runs
+}
+
+/// Returns the mean of a `field` over the runs in which the varied `name` has this `value`.
+#[track_caller]
+fn mean(runs: &[Value], (name, value): (&str, u32), field: &str) -> f64 {
+    let selected = runs.iter().filter(|run| run[name] == value);
+    let values: Vec<f64> = selected.map(|run| number(&run[field])).collect();
+    values.iter().sum::<f64>() / values.len() as f64
 }
 
 #[track_caller]

@@ -1,35 +1,54 @@
 //! The hit rate of the cache, and the time that it saves.
 
-use super::{SEEDS, Session, assert_near, number};
+use std::fs;
+
+use super::{SEEDS, Session, assert_near, number, sweep, sweep_in};
+use crate::cities::cities;
 
 const KEYS: u32 = 600;
+const HIT_RATE: &str = "hit_rate_percent";
 
 #[test]
 fn hit_rate_follows_an_lru_model() {
-    for seed in SEEDS {
-        for (nodes, zipf) in [(1, 0.0), (1, 0.99), (3, 0.0), (5, 0.7)] {
-            for entries in [30, 90] {
-                // A quorum read takes the value from the primary, so the caches add up.
-                let expected = lru_hit_rate(nodes * entries, zipf);
-                let flags = format!("--nodes {nodes} --cache-entries {entries}");
-                let found = hit_rate(seed, &flags, &format!("--mix 100/0 --zipf {zipf}"));
-                assert!((found - expected).abs() < 0.03, "{found}, not {expected}");
-            }
+    for (nodes, zipf) in [(1, 0.0), (1, 0.99), (3, 0.0), (5, 0.7)] {
+        let flags = format!("--nodes {nodes} --vary cache-entries 30 90 --seeds 3");
+        for run in sweep(&flags, &warm_load(&format!("--mix 100/0 --zipf {zipf}"))) {
+            // A quorum read takes the value from the primary, so the caches add up.
+            let entries = f64::from(nodes) * number(&run["cache-entries"]);
+            let expected = 100.0 * lru_hit_rate(entries, zipf);
+            assert!((number(&run[HIT_RATE]) - expected).abs() < 3.0, "{run}, not {expected}");
         }
+    }
+}
+
+/// All cities are equally popular, so the hit rate is the share of them that the caches hold.
+#[test]
+#[ignore = "slow"]
+fn hit_rate_on_loaded_data_is_the_cached_share() {
+    let folder = tempfile::tempdir().unwrap();
+    let cities = cities();
+    let lines: String = cities.iter().map(|(key, value)| format!("{key}\t{value}\n")).collect();
+    fs::write(folder.path().join("cities.tsv"), lines).unwrap();
+    let script = "load cities.tsv; clients --rate 5000 --mix 100/0; advance 1500ms; advance 1s";
+    fs::write(folder.path().join("reads.kvsim"), script).unwrap();
+
+    let arguments = ["reads.kvsim", "--vary", "cache-entries", "200", "1000", "--seeds", "2"];
+    for run in sweep_in(folder.path(), &arguments) {
+        let expected = 100.0 * 3.0 * number(&run["cache-entries"]) / cities.len() as f64;
+        assert!((number(&run[HIT_RATE]) - expected).abs() < 3.0, "{run}, not {expected}");
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn few_writes_barely_change_the_hit_rate() {
-    for seed in SEEDS {
-        for (entries, zipf) in [(20, 0.99), (100, 0.0), (1_000, 0.0)] {
-            let flags = format!("--cache-entries {entries}");
-            let [reads_only, with_writes @ ..] = ["100/0", "99/1", "98/2"]
-                .map(|mix| hit_rate(seed, &flags, &format!("--mix {mix} --zipf {zipf}")));
-            for found in with_writes {
-                assert!((found - reads_only).abs() < 0.05, "{found}, not {reads_only}");
-            }
+    for (entries, zipf) in [(20, 0.99), (100, 0.0), (1_000, 0.0)] {
+        let flags = format!("--cache-entries {entries} --vary mix 100/0 99/1 98/2 --seeds 3");
+        let runs = sweep(&flags, &warm_load(&format!("--mix {{mix}} --zipf {zipf}")));
+        let (reads_only, with_writes) = runs.split_at(3);
+        for (run, without) in with_writes.iter().zip(reads_only.iter().cycle()) {
+            let change = number(&run[HIT_RATE]) - number(&without[HIT_RATE]);
+            assert!(change.abs() < 5.0, "{run}, but {without}");
         }
     }
 }
@@ -55,24 +74,22 @@ fn reads_are_slower_without_a_cache() {
     }
 }
 
-/// Returns the hit rate of a load, after a first run of it has warmed the caches.
-fn hit_rate(seed: u64, flags: &str, load: &str) -> f64 {
-    let run = format!("clients --rate 3000 {load} --for 1s; advance 1100ms");
-    let session = Session::run(seed, flags, &format!("fill {KEYS}; {run}; {run}"));
-    number(&session.report()["cache_hits"]) / session.operation("get", "ok")
+/// Returns commands that measure a load after it has warmed the caches.
+fn warm_load(flags: &str) -> String {
+    format!("fill {KEYS}; clients --rate 3000 {flags}; advance 1s; advance 1s")
 }
 
 /// Returns the hit rate of an LRU cache by the approximation of Che, Tung and Wang, "Hierarchical
 /// Web Caching Systems", 2002: a key is cached if one of the last T requests read it, where T
 /// requests read as many different keys as the cache holds.
-fn lru_hit_rate(entries: u32, zipf: f64) -> f64 {
+fn lru_hit_rate(entries: f64, zipf: f64) -> f64 {
     let weights = (1..=KEYS).map(|rank| f64::from(rank).powf(-zipf));
     let sum: f64 = weights.clone().sum();
     let shares: Vec<f64> = weights.map(|weight| weight / sum).collect();
     let presence = |share: &f64, requests: f64| 1.0 - (-share * requests).exp();
 
-    let mut requests = f64::from(entries);
-    while shares.iter().map(|share| presence(share, requests)).sum::<f64>() < f64::from(entries) {
+    let mut requests = entries;
+    while shares.iter().map(|share| presence(share, requests)).sum::<f64>() < entries {
         requests *= 1.005;
     }
     shares.iter().map(|share| share * presence(share, requests)).sum()

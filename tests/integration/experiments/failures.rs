@@ -1,6 +1,6 @@
 //! Dead nodes, lost messages, partitions and wrong clocks.
 
-use super::{SEEDS, Session, assert_near, list, number};
+use super::{SEEDS, Session, assert_near, list, mean, number, sweep};
 
 #[test]
 fn quorum_survives_a_dead_node() {
@@ -22,6 +22,29 @@ fn quorum_survives_a_dead_node() {
             }
         }
     }
+}
+
+/// The dead nodes are drawn without replacement, so the number of them among a key's replicas is
+/// hypergeometric, whatever the ring looks like.
+#[test]
+fn lost_quorums_are_hypergeometric() {
+    const NODES: u32 = 10;
+    for replicas in [3, 5] {
+        let flags = format!("--nodes {NODES} --replicas {replicas} --vary dead 1 2 4 6 --seeds 8");
+        let runs = sweep(&flags, "fill 200; kill --random {dead}");
+        for dead in [1, 2, 4, 6] {
+            let ways = |hit| choose(dead, hit) * choose(NODES - dead, replicas - hit);
+            let fatal: f64 = (replicas / 2 + 1..=replicas).map(ways).sum();
+            let expected = 100.0 * fatal / choose(NODES, replicas);
+            let found = mean(&runs, ("dead", dead), "no_quorum_share_percent");
+            assert_near(found, expected, 20.0);
+        }
+    }
+}
+
+/// Returns the binomial coefficient.
+fn choose(from: u32, count: u32) -> f64 {
+    (0..count).map(|taken| f64::from(from.saturating_sub(taken)) / f64::from(taken + 1)).product()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use kvsim_core::types::rng::Rng;
 
-use super::{SEEDS, Session, assert_near, list, number};
+use super::{GOODPUT, SEEDS, Session, assert_near, list, number, sweep};
 
 #[test]
 fn latency_rises_with_the_consistency_level() {
@@ -138,15 +138,13 @@ fn quorum_hides_one_slow_replica() {
 #[test]
 #[ignore = "slow"]
 fn replicas_divide_the_write_throughput() {
-    for seed in SEEDS {
-        for (nodes, level) in [(5, "all"), (6, "quorum")] {
-            for replicas in [1, 2, 3, 5] {
-                let flags =
-                    format!("--nodes {nodes} --replicas {replicas} --write {level} --capacity 500");
-                let session =
-                    Session::run(seed, &flags, "clients 60 --mix 0/100 --for 1s; advance 2s");
-                assert_near(session.goodput(), f64::from(500 * nodes / replicas), 25.0);
-            }
+    for (nodes, level) in [(5, "all"), (6, "quorum")] {
+        let flags = format!(
+            "--nodes {nodes} --write {level} --capacity 500 --vary replicas 1 2 3 5 --seeds 3"
+        );
+        for run in sweep(&flags, "clients 60 --mix 0/100; advance 1s") {
+            let expected = f64::from(500 * nodes) / number(&run["replicas"]);
+            assert_near(number(&run[GOODPUT]), expected, 25.0);
         }
     }
 }
