@@ -245,11 +245,11 @@ pageTest("a power loss takes the dots and the values that it has lost", async (p
   const loss = "mput a 1 b 1 c 1; advance 1s; del c; put d 1; put a 2; kill node1 --power-loss";
   const seen = [];
   for (const commands of [loss, `${loss}; restart node1`]) {
-    await openAtEnd(page, save("--nodes", "1", "-c", `${commands}; where a`));
+    await openAtEnd(page, save("--nodes", "1", "--seed", "4", "-c", `${commands}; where a`));
     const dots = await page.locator(".dots .keys").getAttribute("d");
     seen.push([dots.split("h0").length - 1, ...(await values(page))]);
   }
-  // Only the restart brings c back.
+  // With this seed all three writes are lost. Only the restart brings c back.
   assert.deepEqual(seen, [
     [2, "1"],
     [3, "1"],
