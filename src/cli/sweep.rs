@@ -17,8 +17,8 @@ pub(super) struct SweepFlags {
     #[arg(id = "script_text", short = 'c', value_name = "COMMANDS", conflicts_with = "file")]
     pub(super) commands: Option<String>,
 
-    /// A setting, or the name of a `{placeholder}` in the script, and its values. A second `--vary`
-    /// gives several curves
+    /// A setting, or the name of a `{placeholder}` in the script, and its values. They override the
+    /// setting's flag. A second `--vary` gives several curves
     #[arg(long, value_names = ["NAME", "VALUE"], num_args = 2.., required = true)]
     vary: Vec<String>,
 
@@ -32,7 +32,7 @@ pub(super) struct SweepFlags {
 }
 
 impl SweepFlags {
-    /// Returns the plan. Only the subcommand's `matches` tell which values belong to which `--vary`.
+    /// Returns the plan. Only `matches` tells which values belong to which `--vary`.
     pub(super) fn sweep(&self, matches: &ArgMatches) -> Result<Sweep, UsageError> {
         let mut varied = Vec::new();
         for mut words in matches.get_occurrences::<String>("vary").into_iter().flatten() {

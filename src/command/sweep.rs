@@ -7,10 +7,9 @@
 use kvsim_core::types::ErrorCode;
 
 use super::findings::MAX_CURVES;
-use super::grammar::{FaultCommand, OperatorCommand, SessionCommand, SimulatorCommand};
 use super::measures::{self, MEASURES, Measure};
 use super::settings::{self, Setting};
-use super::{Command, UsageError, escape, suggest};
+use super::{UsageError, escape, suggest};
 
 /// The plan of a sweep.
 #[derive(Clone, Debug)]
@@ -77,10 +76,19 @@ impl Sweep {
     /// Returns the measures that each run takes.
     pub fn measures(&self) -> Vec<&'static Measure> {
         if self.chosen.is_empty() {
-            MEASURES.iter().filter(|measure| measure.is_shown_by_default()).collect()
-        } else {
-            self.chosen.clone()
+            return MEASURES.iter().filter(|measure| measure.is_shown_by_default()).collect();
         }
+
+        // Only successes have a latency, so its curve levels off at the timeout in an overload.
+        let mut taken = self.chosen.clone();
+        if (self.has_chosen("p50") || self.has_chosen("p99")) && !self.has_chosen("error_share") {
+            taken.extend(measures::find("error_share"));
+        }
+        taken
+    }
+
+    pub fn has_chosen(&self, name: &str) -> bool {
+        self.chosen.iter().any(|measure| measure.name == name)
     }
 
     /// Returns each combination of values, with one value for each of `varied`. The last changes
@@ -109,9 +117,8 @@ impl Sweep {
         pairs.collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the name of the varied setting that `command` would overrule, if any.
-    pub fn overruled_by(&self, command: &Command) -> Option<&str> {
-        let set = settings_set_by(command);
+    /// Returns the name of a varied setting that is overruled if these settings are `set`.
+    pub fn overruled_by(&self, set: &[&Setting]) -> Option<&str> {
         let mut names = self.varied.iter().map(|varied| varied.name.as_str());
         names.find(|name| {
             settings::find(name).is_some_and(|varied| set.iter().any(|set| set.overlaps(varied)))
@@ -153,7 +160,7 @@ pub fn invalid_value(name: &str, value: &str, expected: &str) -> UsageError {
     let value = escape::abbreviated(value.as_bytes());
     invalid(
         format!("'{value}' is not a valid value for `{name}` ({expected})"),
-        "choose another value",
+        "choose other values, and separate them with spaces",
     )
 }
 
@@ -177,8 +184,9 @@ fn check_varied(varied: &[Varied]) -> Result<(), UsageError> {
         }
         if values.len() > max {
             let name = escape::abbreviated(name.as_bytes());
-            let problem = format!("'{name}' has {} values, but the limit is {max}", values.len());
-            return Err(invalid(problem, "use fewer values, or put the longer list first"));
+            let problem =
+                format!("'{name}' has {} values, but this list may have {max}", values.len());
+            return Err(invalid(problem, "use fewer values"));
         }
     }
     Ok(())
@@ -190,23 +198,6 @@ fn unknown_measure(name: &str) -> UsageError {
         None => "`help measures` lists them".to_owned(),
     };
     invalid(format!("there is no measure '{}'", escape::abbreviated(name.as_bytes())), hint)
-}
-
-/// Returns the settings that a command changes or overrides.
-fn settings_set_by(command: &Command) -> Vec<&'static Setting> {
-    match command {
-        Command::Simulator(SimulatorCommand::Configure(change))
-        | Command::Session(SessionCommand::Reshape { change, .. }) => vec![change.setting],
-        Command::Operator(OperatorCommand::Consistency { read, write }) => {
-            let levels = [("read", read), ("write", write)].into_iter();
-            levels
-                .filter(|(_, level)| level.is_some())
-                .map(|(name, _)| settings::named(name))
-                .collect()
-        }
-        Command::Fault(FaultCommand::Latency { .. }) => vec![settings::named("latency")],
-        _ => Vec::new(),
-    }
 }
 
 const DEFAULT_SEEDS: usize = 5;

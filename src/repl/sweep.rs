@@ -162,7 +162,7 @@ impl Driver for RunDriver<'_> {
 /// Refuses a command that writes a file, needs a person, or would defeat the sweep.
 fn check_allowed(sweep: &Sweep, parsed: &ParsedCommand) -> Result<(), UsageError> {
     let ParsedCommand { spec, command, .. } = parsed;
-    if let Some(name) = sweep.overruled_by(command) {
+    if let Some(name) = sweep.overruled_by(&command.changed_settings()) {
         let problem = format!("the script sets `{name}` itself, with `{}`", spec.name);
         let hint = "remove that command, or vary a placeholder with another name in it";
         return Err(invalid(problem, hint));
@@ -291,12 +291,10 @@ fn unknown_name(name: &str, placeholders: &[String]) -> UsageError {
     let settings = SETTINGS.iter().map(|setting| setting.name);
     let known = placeholders.iter().map(String::as_str).chain(settings);
     let typed = escape::abbreviated(name.as_bytes());
-    let hint = match suggest::nearest(name, known) {
-        Some(nearest) => format!("did you mean `{nearest}`?"),
-        None => {
-            format!("write `{{{typed}}}` in the script, or see the settings with `kvsim -c config`")
-        }
-    };
+    let mut hint = format!("write `{{{typed}}}` in the script where its values belong");
+    if let Some(nearest) = suggest::nearest(name, known) {
+        hint += &format!(", or did you mean `{nearest}`?");
+    }
     invalid(format!("'{typed}' is neither a setting nor a placeholder in the script"), hint)
 }
 

@@ -157,7 +157,7 @@ impl SaveTarget {
         confirm: fn(&str) -> bool,
     ) -> Result<SaveTarget, CommandError> {
         if !matches!(FileFormat::from_path(path), Some(FileFormat::Page | FileFormat::Picture)) {
-            let endings = "use the extension .html (a page) or .svg (a picture)";
+            let endings = "use the extension .html or .svg, or print a table with `--format csv`";
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
         SaveTarget::from_flag(path, None, confirm)

@@ -10,7 +10,7 @@ use kvsim_sim::api::balance::BalanceOptions;
 use kvsim_sim::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, RequestOptions};
 
 use super::HelpSubject;
-use crate::command::settings::{Override, Setting};
+use crate::command::settings::{self, Override, Setting};
 use crate::command::sweep::Sweep;
 
 /// A parsed command, grouped by what it needs in order to run.
@@ -317,6 +317,23 @@ impl Command {
             Command::Fault(command) => command.nodes_mut(),
             Command::Simulator(command) => command.nodes_mut(),
             Command::Session(_) => Vec::new(),
+        }
+    }
+
+    /// Returns the settings that the command changes or overrides.
+    pub(crate) fn changed_settings(&self) -> Vec<&'static Setting> {
+        match self {
+            Command::Simulator(SimulatorCommand::Configure(change))
+            | Command::Session(SessionCommand::Reshape { change, .. }) => vec![change.setting],
+            Command::Operator(OperatorCommand::Consistency { read, write }) => {
+                let names = [read.map(|_| "read"), write.map(|_| "write")];
+                names.into_iter().flatten().map(settings::named).collect()
+            }
+            Command::Simulator(SimulatorCommand::Clients(options)) if options.level.is_some() => {
+                vec![settings::named("consistency")]
+            }
+            Command::Fault(FaultCommand::Latency { .. }) => vec![settings::named("latency")],
+            _ => Vec::new(),
         }
     }
 

@@ -743,7 +743,8 @@ pub static SPECS: &[Spec] = &[
         .summary(
             "Replays this session in memory for each value of a setting, with several seeds, and \
              leaves it unchanged. Shows the mean and the range over the seeds, as a table and a \
-             plot. In your shell, `kvsim sweep` does the same for a script.",
+             plot, which `save plot.svg` then draws. In your shell, `kvsim sweep` does the same \
+             for a script, and can also vary its numbers, such as the clients' rate.",
         )
         .example("clients; kill node1; advance 1s; sweep write 1 2 3")
         .build(build::sweep),

@@ -30,12 +30,6 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     for remark in &findings.remarks {
         out.dim(remark);
     }
-
-    // The first line has scrolled off the screen by now.
-    if out.style.terminal && out.lines() >= SCREEN_HEIGHT {
-        out.row("");
-        out.lead(&findings.headline);
-    }
 }
 
 /// Returns the headline, the top-level fields, and the table as a list of objects.
@@ -171,8 +165,6 @@ fn draw_row(
     }
 }
 
-/// The lines of an ordinary terminal. The prompt takes one.
-const SCREEN_HEIGHT: usize = 24;
 const GAP: &str = "  ";
 /// The minimum wrap width before a table is split instead.
 const MIN_WRAP_WIDTH: usize = 22;

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::command::findings::{ErrorBar, Figure, FigureTable, Findings, Plot};
-use crate::command::measures::Measure;
+use crate::command::measures::{Measure, Unit};
 use crate::command::numbers::{counted, grouped, plural, significant};
 use crate::command::sweep::{SweepReport, Varied};
 
@@ -21,22 +21,30 @@ pub(crate) fn findings(report: &SweepReport) -> Findings {
         } else if !columns.is_empty() && sweep.combinations().len() > 1 {
             remarks.push("No measure differs between the rows.".to_owned());
         }
+    } else {
+        // A measure that was added to explain the chosen ones is shown only if it does.
+        columns.retain(|column| sweep.has_chosen(column.measure.name) || column.highest() > 0.0);
     }
-    remarks.extend(remark_on_seeds(report, &columns));
+    remarks.extend(remarks_on_seeds(&columns));
     if columns.is_empty() {
         remarks.push("Nothing was measured. `help measures` says what each one needs.".to_owned());
     }
     for Column { measure, .. } in columns.iter().filter(|column| !column.has_data()) {
-        remarks.push(format!("No run had data for `{}`. {}", measure.name, measure.sentence));
+        remarks.push(format!("No run had data for `{}` (see `help measures`).", measure.name));
     }
 
     // Many plots would push the table off the screen.
-    let max_plots = sweep.chosen.len().max(1);
-    let plotted = columns.iter().filter(|column| column.has_data()).take(max_plots);
+    let mut plotted: Vec<&Column> = columns.iter().filter(|column| column.has_data()).collect();
+    if sweep.chosen.is_empty() {
+        plotted.sort_by(|a, b| b.relative_change().total_cmp(&a.relative_change()));
+        plotted.truncate(1);
+    } else {
+        plotted.retain(|column| sweep.has_chosen(column.measure.name));
+    }
     Findings {
         headline: headline(report),
         table: Some(table(report, &columns)),
-        plots: plotted.map(|column| plot(report, column)).collect(),
+        plots: plotted.into_iter().map(|column| plot(report, column)).collect(),
         remarks,
         ..Findings::default()
     }
@@ -142,8 +150,23 @@ impl Column {
 
     /// Returns true if the table would show different means.
     fn differs(&self) -> bool {
-        let mean = |cell: &Option<Summary>| cell.map(|summary| shown(summary.mean));
+        let mean = |cell: &Option<Summary>| cell.map(|summary| significant(summary.mean));
         self.cells.iter().any(|cell| mean(cell) != mean(&self.cells[0]))
+    }
+
+    fn means(&self) -> impl Iterator<Item = f64> {
+        self.cells.iter().flatten().map(|summary| summary.mean)
+    }
+
+    /// Returns the highest mean, or 0 without data.
+    fn highest(&self) -> f64 {
+        self.means().fold(0.0, f64::max)
+    }
+
+    /// Returns how far the lowest mean is below the highest, as a share from 0 to 1.
+    fn relative_change(&self) -> f64 {
+        let highest = self.highest();
+        if highest > 0.0 { 1.0 - self.means().fold(highest, f64::min) / highest } else { 0.0 }
     }
 
     /// Returns the measure's name with its unit, such as `p99 (ms)`.
@@ -165,23 +188,23 @@ impl Summary {
     }
 
     /// Returns a text such as `2.10 (1.90 to 2.30)`.
-    fn text(self, seeds: usize) -> String {
+    fn text(self, unit: Unit, seeds: usize) -> String {
         let mut details = Vec::new();
         if self.low < self.high {
-            details.push(format!("{} to {}", shown(self.low), shown(self.high)));
+            details.push(format!("{} to {}", shown(self.low, unit), shown(self.high, unit)));
         }
         if self.runs < seeds {
             details.push(plural(self.runs, "seed"));
         }
 
-        let mean = shown(self.mean);
+        let mean = shown(self.mean, unit);
         if details.is_empty() { mean } else { format!("{mean} ({})", details.join(", ")) }
     }
 }
 
 /// Formats a measure's value. A count of 3 is not `3.00`.
-fn shown(value: f64) -> String {
-    if value.fract() == 0.0 { grouped(value as u64) } else { significant(value) }
+fn shown(value: f64, unit: Unit) -> String {
+    if unit == Unit::Count { unit.format(value) } else { significant(value) }
 }
 
 fn headline(report: &SweepReport) -> String {
@@ -198,18 +221,20 @@ fn headline(report: &SweepReport) -> String {
 }
 
 /// Warns that error bars of length zero say nothing about chance.
-fn remark_on_seeds(report: &SweepReport, columns: &[Column]) -> Option<String> {
+fn remarks_on_seeds(columns: &[Column]) -> Vec<String> {
     let summaries: Vec<&Summary> = columns.iter().flat_map(|it| &it.cells).flatten().collect();
     let has_repeats = summaries.iter().any(|summary| summary.runs > 1);
     if !has_repeats || summaries.iter().any(|summary| summary.low < summary.high) {
-        return None;
+        return Vec::new();
     }
 
-    let mut remark = format!("All {} seeds gave the same results.", report.sweep.seeds);
+    let mut remarks = vec!["Every seed gave the same results.".to_owned()];
     if columns.iter().any(|column| column.measure.name == "fullest") {
-        remark += " A seed does not change the ring, but `balance --rings 100` compares rings.";
+        remarks.push(
+            "A seed does not change the ring. `balance --rings 100` compares rings.".to_owned(),
+        );
     }
-    Some(remark)
+    remarks
 }
 
 fn table(report: &SweepReport, columns: &[Column]) -> FigureTable {
@@ -221,7 +246,8 @@ fn table(report: &SweepReport, columns: &[Column]) -> FigureTable {
     for (index, values) in sweep.combinations().into_iter().enumerate() {
         let mut row = vec![Figure::words("values", &names.join(", "), &values.join(", "))];
         for column in columns {
-            let text = column.cells[index].map_or("-".to_owned(), |cell| cell.text(sweep.seeds));
+            let text = column.cells[index]
+                .map_or("-".to_owned(), |cell| cell.text(column.measure.unit, sweep.seeds));
             row.push(Figure::new(column.measure.name, &column.title(), Value::Null, text));
         }
         rows.push(row);

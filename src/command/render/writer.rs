@@ -131,11 +131,6 @@ impl TextWriter {
         self.bytes.extend_from_slice(b"\x1b[H\x1b[2J\x1b[3J");
     }
 
-    /// Returns the number of lines so far.
-    pub(super) fn lines(&self) -> usize {
-        self.bytes.iter().filter(|byte| **byte == b'\n').count()
-    }
-
     /// Returns the text.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes

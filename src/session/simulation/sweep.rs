@@ -108,7 +108,8 @@ fn play(
         && is_new_error
         && !is_failed_request(code)
     {
-        return Err(Diagnostic::new(code, difference).hint("sweep other values").into());
+        let hint = "sweep other values, or use `--seeds 1` if the seed is the cause";
+        return Err(Diagnostic::new(code, difference).hint(hint).into());
     }
 
     if let Some(change) = late_change
@@ -123,7 +124,7 @@ fn play(
 fn check_not_overruled(sweep: &Sweep, past: &[Entry]) -> Result<(), UsageError> {
     for entry in past {
         let Action::Execute(command, _) = &entry.action else { continue };
-        if let Some(name) = sweep.overruled_by(command) {
+        if let Some(name) = sweep.overruled_by(&command.changed_settings()) {
             let problem =
                 format!("this session sets `{name}` itself, with `{}`", entry.short_text());
             let hint = format!(

@@ -248,8 +248,8 @@ fn man_pages_cover_program_and_subcommands() {
         kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
     assert!(text(&unknown.stderr).contains(
-        "expected one of run, demo, lesson, ui, benchmark, node, client, balance, completions, \
-         guide, man"
+        "expected one of run, sweep, demo, lesson, ui, benchmark, node, client, balance, \
+         completions, guide, man"
     ));
 }
 

@@ -103,9 +103,26 @@ fn csv_has_a_row_for_each_run() {
     let flags =
         "--vary latency const:1 pareto:1,2 --seeds 1 --measure p50,no_quorum_share --format csv";
     let output = sweep(flags, "fill 4; kill node1; kill node2");
-    let expected = "latency,seed,p50_virtual_us,no_quorum_share_percent\n\
-                    const:1,1,,100\n\"pareto:1,2\",1,,100\n";
+    let expected = "latency,seed,p50_virtual_us,no_quorum_share_percent,error_share_percent\n\
+                    const:1,1,,100,\n\"pareto:1,2\",1,,100,\n";
     assert_eq!(text(&output.stdout), expected);
+}
+
+#[test]
+fn latency_comes_with_errors_if_there_are_any() {
+    let table = |rates| {
+        let flags = format!("--capacity 50 --seeds 1 --measure p99 --vary rate {rates}");
+        text(&sweep(&flags, "clients --rate {rate} --keys 9; advance 3s").stdout)
+    };
+    assert!(table("10 200").contains("error_share"));
+    assert!(!table("10 20").contains("error_share"));
+}
+
+#[test]
+fn plot_shows_the_measure_that_changes_most() {
+    let script = "clients --rate 400 --mix 100/0 --keys 50; advance 1s";
+    let output = text(&sweep("--vary cache-entries 1 50 --seeds 1", script).stdout);
+    assert!(output.contains("\n\nhit_rate (%)\n"), "{output}");
 }
 
 #[test]
@@ -124,6 +141,7 @@ fn bad_input_stops_before_the_first_run() {
         ("--vary nodes 3", "config nodes 4", "sets `nodes` itself"),
         ("--vary read 1", "consistency one", "sets `read` itself"),
         ("--vary consistency one", "config write 1", "sets `consistency` itself"),
+        ("--vary read 1", "clients --consistency all", "sets `read` itself"),
         ("--vary latency exp:1", "latency 5ms", "sets `latency` itself"),
         ("--vary nodes 3", "config seed 4", "sets `seed` itself"),
         ("--vary nodes 3", "dump keys.tsv", "a sweep"),

@@ -95,7 +95,7 @@ fn clear_during_writes_passes_check() {
 #[test]
 fn forms_cover_the_grammar() {
     // They need files or a cluster of their own, use the wall clock, or end the session.
-    let left_out = ["save", "demo", "benchmark", "timing", "watch", "exit"];
+    let left_out = ["save", "demo", "benchmark", "sweep", "timing", "watch", "exit"];
     let forms = || scripts::FORMS.iter().chain(scripts::LOOKS);
     for name in SPECS.iter().map(|spec| spec.name).filter(|name| !left_out.contains(name)) {
         assert!(forms().any(|form| form.split([' ', ';']).next() == Some(name)), "{name}");

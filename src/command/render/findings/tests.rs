@@ -44,16 +44,6 @@ fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])]) -> Plot {
 }
 
 #[test]
-fn long_answer_ends_with_its_headline_on_a_terminal() {
-    let headlines = |plot, style| shown(Some(table()), plot, style).matches("The answer.").count();
-    let plot = Some(lines(Scale::Linear, &[]));
-
-    assert_eq!(headlines(None, terminal(80)), 1);
-    assert_eq!(headlines(plot.clone(), terminal(80)), 2);
-    assert_eq!(headlines(plot, TextStyle::default()), 1);
-}
-
-#[test]
 fn wide_tables_wrap_or_are_cut() {
     let at = |width| shown(Some(table()), None, terminal(width));
     insta::assert_snapshot!([80, 40].map(at).join("\n"));
