@@ -65,7 +65,7 @@ fn search(bug: Bug) -> Search {
         Bug::B02 => runs(Profile::Membership, 300, 200),
         Bug::B03 => Search::Test("protocol::election::tests::scripts::proposal"),
         Bug::B05 => runs(Profile::Membership, 300, 200),
-        Bug::B06 => runs(Profile::Membership, 300, 1_000),
+        Bug::B06 => runs(Profile::Membership, 300, 2_000),
         Bug::B08 => runs(Profile::Network, 100, 200),
         Bug::B09 => runs(Profile::Network, 200, 50),
         Bug::B12 => runs(Profile::Skew, 300, 400),
