@@ -201,6 +201,10 @@ impl SaveTarget {
         findings: &Findings,
     ) -> Result<Response, CommandError> {
         let (text, hint) = match self.format {
+            FileFormat::Picture if findings.plots.is_empty() => {
+                let remedy = "see `kvsim help measures` for what each measure needs";
+                return Err(not_written(&self.path, "nothing was measured", remedy));
+            }
             FileFormat::Picture => (
                 svg::plots(&findings.headline, &findings.plots),
                 "It shows the plot. A .html file also has the table.",

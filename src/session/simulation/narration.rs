@@ -100,6 +100,9 @@ fn picture(response: &Response) -> Option<Picture> {
         }
         Response::Swept(report) => {
             let Findings { headline, plots, .. } = sweep::saved_findings(report);
+            if plots.is_empty() {
+                return None;
+            }
             Picture::Svg(svg::plots(&headline, &plots))
         }
         Response::ClientsEnded(report) => {

@@ -191,6 +191,19 @@ fn plot_is_saved_from_both_front_ends() {
     }
 }
 
+#[test]
+fn sweep_without_data_saves_no_empty_plot() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = sweep_in(folder.path(), "--vary read 1 2 --save script.svg", "clock");
+    assert!(text(&output.stderr).contains("nothing was measured"), "{output:?}");
+    assert!(!folder.path().join("script.svg").exists());
+
+    let commands = "save before.svg; sweep read 1 2; save after.svg";
+    kvsim(folder.path()).args(["-c", commands]).assert().success();
+    let picture = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+    assert_eq!(picture("before.svg"), picture("after.svg"));
+}
+
 /// Writing to the pipe blocks until the last run has begun.
 #[cfg(unix)]
 #[test]
