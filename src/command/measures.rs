@@ -11,8 +11,6 @@ use kvsim_core::types::Duration;
 use kvsim_sim::Cluster;
 use kvsim_sim::api::{CacheReads, ClientsSample, InFlightReport, OperationKind};
 
-use super::numbers::{grouped, significant};
-
 /// A number that can be read from a cluster.
 #[derive(Debug)]
 pub struct Measure {
@@ -65,20 +63,6 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// Formats a value for people, with three significant digits: `2.10 ms`, `31.4%`, `1,172`.
-    pub fn format(self, value: f64) -> String {
-        match self {
-            Unit::Count if value.fract() == 0.0 => grouped(value as u64),
-            Unit::Count | Unit::PerSecond | Unit::Ratio => significant(value),
-            Unit::Percent => format!("{}%", significant(value)),
-            // The unit is chosen after rounding, so that 999.7 µs are 1.00 ms.
-            Unit::Micros if value < 999.5 => format!("{} µs", significant(value)),
-            Unit::Micros if value < 999_500.0 => format!("{} ms", significant(value / 1e3)),
-            Unit::Micros => format!("{} s", significant(value / 1e6)),
-            Unit::Seconds => format!("{} s", significant(value)),
-        }
-    }
-
     /// Returns the end of a column's name in CSV and JSON, as in `p99_virtual_us`.
     pub fn suffix(self) -> &'static str {
         match self {

@@ -3,7 +3,7 @@
 //! A varied name is a setting, a placeholder such as `{rate}` in the script, or both. Every version
 //! of the script is parsed before the first run, so that most mistakes cost no time.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use kvsim_core::types::Diagnostic;
 use kvsim_sim::cluster::ClusterConfig;
@@ -134,16 +134,6 @@ struct RunDriver<'a> {
 impl Driver for RunDriver<'_> {
     fn allow_in_script(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         Ok(check_allowed(self.sweep, parsed)?)
-    }
-
-    fn show_unrelated(
-        &mut self,
-        _: &mut Printer,
-        _: Option<&str>,
-        result: &CommandResult,
-    ) -> io::Result<()> {
-        self.judge(result);
-        Ok(())
     }
 
     fn judge(&mut self, result: &CommandResult) {

@@ -204,7 +204,11 @@ impl Summary {
 
 /// Formats a measure's value. A count of 3 is not `3.00`.
 fn shown(value: f64, unit: Unit) -> String {
-    if unit == Unit::Count { unit.format(value) } else { significant(value) }
+    if unit == Unit::Count && value.fract() == 0.0 {
+        grouped(value as u64)
+    } else {
+        significant(value)
+    }
 }
 
 fn headline(report: &SweepReport) -> String {

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use kvsim::command::measures::{MEASURES, Unit, find};
+use kvsim::command::measures::{MEASURES, find};
 use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
@@ -125,21 +125,6 @@ fn detection_ends_when_the_last_node_knows() {
         "kill node1; kill node2; kill node3; advance 20s",
     ] {
         assert_eq!(measure("detection_time", script), None, "{script}");
-    }
-}
-
-#[test]
-fn values_have_three_digits_and_a_unit() {
-    for (unit, value, expected) in [
-        (Unit::Micros, 2_100.0, "2.10 ms"),
-        (Unit::Micros, 999.7, "1.00 ms"),
-        (Unit::Micros, 3_456_000.0, "3.46 s"),
-        (Unit::Percent, 31.41, "31.4%"),
-        (Unit::PerSecond, 1_172.2, "1,172"),
-        (Unit::Count, 3.0, "3"),
-        (Unit::Count, 3.4, "3.40"),
-    ] {
-        assert_eq!(unit.format(value), expected);
     }
 }
 
