@@ -16,12 +16,9 @@ use kvsim::{KeyValueStore, SyncPolicy};
 fn main() {
     let seconds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(60);
     let directory = tempfile::tempdir().expect("a directory");
-    let open =
-        || KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval).build();
+    let builder = KeyValueStore::builder().directory(directory.path()).sync(SyncPolicy::Interval);
+    let open = || builder.clone().servers(["node1", "node2", "node3"]).build();
     let store = open().expect("a store");
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name).expect("a server");
-    }
     let begin = Instant::now();
     println!(
         "{:>8} {:>12} {:>8} {:>10} {:>10}",

@@ -85,9 +85,5 @@ fn crash_and_recover(directory: &Path, known: u64, more: u64) -> Result<u64, Box
 }
 
 fn open(directory: &Path) -> Result<KeyValueStore, kvsim::Error> {
-    let store = KeyValueStore::builder().directory(directory).build()?;
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name)?;
-    }
-    Ok(store)
+    KeyValueStore::builder().directory(directory).servers(["node1", "node2", "node3"]).build()
 }

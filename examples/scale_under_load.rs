@@ -13,10 +13,7 @@ const THREADS: usize = 4;
 const KEYS: u64 = 20_000;
 
 fn main() -> Result<(), Error> {
-    let store = KeyValueStore::new();
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name)?;
-    }
+    let store = KeyValueStore::builder().servers(["node1", "node2", "node3"]).build()?;
     store.set_many((0..KEYS).map(|key| (key_name(key), value(0))))?;
     println!(
         "{KEYS} keys on 3 servers, 3 copies each; {THREADS} threads read and write from here on\n"

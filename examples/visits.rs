@@ -18,10 +18,7 @@ fn main() -> Result<(), Error> {
 
 #[expect(clippy::unwrap_used, reason = "a panic of a thread ends the program")]
 pub(crate) fn run(directory: &Path) -> Result<(), Error> {
-    let store = KeyValueStore::builder().directory(directory).build()?;
-    for server in ["a", "b", "c"] {
-        store.add_server(server)?; // does nothing if the directory has it already
-    }
+    let store = KeyValueStore::builder().directory(directory).servers(["a", "b", "c"]).build()?;
     println!("{} visits before", store.increment("visits", 0)?);
     thread::scope(|scope| {
         let threads = [(); 8].map(|()| scope.spawn(|| serve(&store)));

@@ -26,16 +26,13 @@
 //!
 //! use kvsim::KeyValueStore;
 //!
-//! // KeyValueStore::new() is in memory.
-//! let store = KeyValueStore::builder().directory(path).build()?;
-//! for server in ["a", "b", "c"] {
-//!     store.add_server(server)?; // does nothing if the directory has it already
-//! }
+//! // Without a directory, the store is in memory.
+//! let store = KeyValueStore::builder().directory(path).servers(["a", "b", "c"]).build()?;
 //! store.set("apple", "red")?;
 //! store.set_with_ttl("session", "ann", Duration::from_secs(1_800))?;
 //! assert_eq!(store.increment("visits", 1)?, 1);
 //!
-//! store.remove_server("a")?; // two copies are left, and the keys stay available
+//! store.add_server("d")?; // the keys stay available while they move
 //! assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
 //! # Ok::<(), kvsim::Error>(())
 //! ```

@@ -13,10 +13,8 @@ const MANY_KEYS: usize = 200_000;
 const BATCH: usize = 64;
 
 fn store(builder: Builder) -> KeyValueStore {
-    let store = builder.cache_entries(KEYS).build().expect("a store");
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name).expect("a server");
-    }
+    let store =
+        builder.cache_entries(KEYS).servers(["node1", "node2", "node3"]).build().expect("a store");
     store.set_many(keys().map(|key| (key, [b'v'; 100]))).expect("keys");
     store
 }

@@ -69,10 +69,7 @@ use maintenance::StoreHandle;
 /// ```
 /// use kvsim_core::KeyValueStore;
 ///
-/// let store = KeyValueStore::new();
-/// for name in ["node1", "node2", "node3"] {
-///     store.add_server(name)?;
-/// }
+/// let store = KeyValueStore::builder().servers(["node1", "node2", "node3"]).build()?;
 /// store.set("apple", "red")?;
 /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
 ///

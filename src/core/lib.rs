@@ -9,10 +9,7 @@
 //! ```
 //! use kvsim_core::KeyValueStore;
 //!
-//! let store = KeyValueStore::new();
-//! for server in ["a", "b", "c", "d"] {
-//!     store.add_server(server)?;
-//! }
+//! let store = KeyValueStore::builder().servers(["a", "b", "c", "d"]).build()?;
 //! store.set("apple", "red")?;
 //!
 //! store.remove_server("a")?;

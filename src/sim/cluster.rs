@@ -102,18 +102,18 @@ pub use workload::{Measurement, ReadCounts, WorkloadState};
 ///
 /// let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 /// let usual = RequestOptions::default();
-/// cluster.put(b"apple", b"red", &usual)?;
+/// cluster.put("apple", "red", &usual)?;
 ///
 /// // The side with one node has no quorum. The other side keeps serving.
-/// cluster.partition(&[vec!["node1"], vec!["node2", "node3"]], false)?;
+/// cluster.partition(&[vec!["node1"], vec!["node2", "node3"]])?;
 /// let via =
 ///     |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
-/// assert_eq!(cluster.get(b"apple", &via("node1")).unwrap_err().code(), ErrorCode::Timeout);
-/// cluster.put(b"apple", b"green", &via("node2"))?;
+/// assert_eq!(cluster.get("apple", &via("node1")).unwrap_err().code(), ErrorCode::Timeout);
+/// cluster.put("apple", "green", &via("node2"))?;
 ///
 /// cluster.heal(HealScope::All);
 /// cluster.advance(Duration::from_secs(1));
-/// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
+/// assert_eq!(cluster.get("apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
 /// assert!(cluster.check().violations.is_empty());
 /// # Ok::<(), kvsim_sim::Error>(())
 /// ```
@@ -125,10 +125,12 @@ pub use workload::{Measurement, ReadCounts, WorkloadState};
 /// - To break a node: [`kill`](Self::kill), [`power_loss`](Self::power_loss),
 ///   [`pause`](Self::pause), [`slow`](Self::slow), [`skew`](Self::skew),
 ///   [`set_disk`](Self::set_disk).
-/// - To break the network: [`partition`](Self::partition), [`drop_messages`](Self::drop_messages).
+/// - To break the network: [`partition`](Self::partition),
+///   [`partition_one_way`](Self::partition_one_way), [`drop_messages`](Self::drop_messages).
 /// - To recover: [`restart`](Self::restart), [`resume`](Self::resume), [`heal`](Self::heal),
 ///   [`repair`](Self::repair).
-/// - To change the ring: [`add_node`](Self::add_node), [`remove_node`](Self::remove_node).
+/// - To change the ring: [`add_node`](Self::add_node), [`remove_node`](Self::remove_node),
+///   [`force_remove_node`](Self::force_remove_node).
 /// - To look inside: [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek),
 ///   [`check`](Self::check).
 ///
@@ -206,8 +208,8 @@ impl Cluster {
     /// Writes a value and waits for the reply.
     pub fn put(
         &mut self,
-        key: &[u8],
-        value: &[u8],
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
         options: &RequestOptions,
     ) -> Result<WriteReport, Error> {
         let id = self.start_put(key, value, options)?;
@@ -215,14 +217,22 @@ impl Cluster {
     }
 
     /// Reads a key and waits for the reply.
-    pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+    pub fn get(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        options: &RequestOptions,
+    ) -> Result<ReadReport, Error> {
         let id = self.start_get(key, options)?;
         self.wait(id).map(OpReport::into_read)
     }
 
     /// Deletes a key and waits for the reply. Reads the key first, at the same level, to set
     /// [`WriteReport::existed`].
-    pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+    pub fn delete(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        options: &RequestOptions,
+    ) -> Result<WriteReport, Error> {
         let id = self.start_delete(key, options)?;
         self.wait(id).map(OpReport::into_written)
     }
@@ -243,9 +253,19 @@ impl Cluster {
         }
     }
 
-    /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
-    pub fn remove_node(&mut self, name: &str, force: bool) -> Result<RingChangeReport, Error> {
-        self.remove_nodes(&[name], force)
+    /// Moves a node's data to the other nodes, removes it, and waits until the ring has changed.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E302 for the last node if it holds keys. E136 for a node that is
+    /// down, which only [`Cluster::force_remove_node`] removes.
+    pub fn remove_node(&mut self, name: &str) -> Result<RingChangeReport, Error> {
+        self.run_removal(AdminCommand::RemoveNodes { names: vec![name.to_owned()], force: false })
+    }
+
+    /// Like [`Cluster::remove_node`], but also removes a node that is down. Its data is then copied
+    /// from the other replicas, so a write that only this node held is lost.
+    pub fn force_remove_node(&mut self, name: &str) -> Result<RingChangeReport, Error> {
+        self.force_remove_nodes(&[name])
     }
 
     /// Runs the next event. Returns false if there is none.
@@ -279,16 +299,17 @@ impl Cluster {
     /// returns its result.
     pub fn start_put(
         &mut self,
-        key: &[u8],
-        value: &[u8],
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
+        let value = value.as_ref();
         let max = self.world.config.max_value;
         if value.len() > max {
             return Err(LimitError::Value { len: value.len(), max }.into());
         }
 
-        let key = Key::new(key)?;
+        let key = Key::new(key.as_ref())?;
         let put = ClientOp::Put { value: Some(value.into()), expires: None };
         self.start_op(key, put, options)
     }
@@ -296,20 +317,20 @@ impl Cluster {
     /// Starts a get without waiting, like [`Cluster::start_put`].
     pub fn start_get(
         &mut self,
-        key: &[u8],
+        key: impl AsRef<[u8]>,
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
-        self.start_op(Key::new(key)?, ClientOp::Get, options)
+        self.start_op(Key::new(key.as_ref())?, ClientOp::Get, options)
     }
 
     /// Starts a delete without waiting.
     #[doc(hidden)]
     pub fn start_delete(
         &mut self,
-        key: &[u8],
+        key: impl AsRef<[u8]>,
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
-        self.start_op(Key::new(key)?, ClientOp::Delete, options)
+        self.start_op(Key::new(key.as_ref())?, ClientOp::Delete, options)
     }
 
     /// Takes the result of a started operation, if it has finished.
@@ -328,14 +349,14 @@ impl Cluster {
     }
 
     /// Returns the hash, the token and the preference list of a key.
-    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
-        self.world.locate(key)
+    pub fn locate(&self, key: impl AsRef<[u8]>) -> Result<Placement, Error> {
+        self.world.locate(key.as_ref())
     }
 
     /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the
     /// node has no value, and `None` if the node is not running or is still writing the value.
-    pub fn peek(&self, name: &str, key: &[u8]) -> Option<Option<Value>> {
-        self.world.peek(name, key)
+    pub fn peek(&self, name: &str, key: impl AsRef<[u8]>) -> Option<Option<Value>> {
+        self.world.peek(name, key.as_ref())
     }
 
     /// Checks every invariant against the current state. `kvsim guide testing` lists them.

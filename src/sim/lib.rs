@@ -10,15 +10,15 @@
 //!
 //! let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 //! let quorum = RequestOptions::default();
-//! cluster.put(b"apple", b"red", &quorum)?;
+//! cluster.put("apple", "red", &quorum)?;
 //!
 //! // Two of the three replicas are still a quorum.
 //! cluster.kill("node1")?;
-//! assert_eq!(cluster.get(b"apple", &quorum)?.value.as_deref(), Some(&b"red"[..]));
+//! assert_eq!(cluster.get("apple", &quorum)?.value.as_deref(), Some(&b"red"[..]));
 //!
 //! // A read from all replicas fails until the node is back.
 //! let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
-//! assert!(cluster.get(b"apple", &all).is_err());
+//! assert!(cluster.get("apple", &all).is_err());
 //! # Ok::<(), kvsim_sim::Error>(())
 //! ```
 //!

@@ -99,9 +99,7 @@ fn kill_at(node: &str, at: KillStage, power_loss: bool) -> Fault {
 
 fn fill(cluster: &mut Cluster, keys: u64) {
     for key in 0..keys {
-        cluster
-            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All))
-            .unwrap();
+        cluster.put(format!("key{key}"), format!("value{key}"), &at(Level::All)).unwrap();
     }
 }
 
@@ -136,7 +134,7 @@ fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
 #[track_caller]
 fn assert_filled(cluster: &mut Cluster, keys: u64) {
     for key in 0..keys {
-        let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
+        let read = cluster.get(format!("key{key}"), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
     }
 }

@@ -134,7 +134,7 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
             ttl: None,
             cache: CacheMode::Fill,
         };
-        if let Ok(read) = cluster.get(format!("key{key}").as_bytes(), &asked) {
+        if let Ok(read) = cluster.get(format!("key{key}"), &asked) {
             assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
         }
     }
@@ -154,7 +154,7 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
 fn is_whole(context: &str, mut cluster: Cluster) {
     cluster.advance(Duration::SECOND);
     for key in 0..KEYS {
-        let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
+        let read = cluster.get(format!("key{key}"), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
     }
     assert_eq!(
@@ -174,9 +174,7 @@ fn founded() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (mut cluster, _) = open(&disk, false).unwrap();
     for key in 0..KEYS {
-        cluster
-            .put(format!("key{key}").as_bytes(), &value(key), &RequestOptions::default())
-            .unwrap();
+        cluster.put(format!("key{key}"), &value(key), &RequestOptions::default()).unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster.close().unwrap();

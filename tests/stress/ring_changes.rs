@@ -26,7 +26,7 @@ fn ring_changes_survive_every_crash_point() {
     points.add(dies(0, 3, |_| {}));
     points.add(dies(3, 3, |_| {}));
     points.add(dies(3, 4, |cluster| drop(cluster.start_add_node("x", 1.0))));
-    points.add(dies(4, 3, |cluster| drop(cluster.start_remove_node("node2", false))));
+    points.add(dies(4, 3, |cluster| drop(cluster.start_remove_node("node2"))));
     row.end(points.single, 1_000, &points.told());
 }
 
@@ -42,7 +42,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
         {
             // One after the other: what is acknowledged is the first so many.
             if asked.is_none() {
-                asked = cluster.start_put(put_key(acknowledged).as_bytes(), b"put", &USUAL).ok();
+                asked = cluster.start_put(put_key(acknowledged).as_bytes(), "put", &USUAL).ok();
             }
             if !cluster.step() {
                 cluster.advance(Duration::MILLISECOND);
@@ -94,9 +94,7 @@ fn founded(nodes: usize) -> MemoryDisk {
         let config = ClusterConfig { nodes, ..config() };
         let (mut cluster, _) =
             Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
-        (0..KEYS).for_each(|key| {
-            drop(cluster.put(format!("key{key}").as_bytes(), b"old", &USUAL).unwrap())
-        });
+        (0..KEYS).for_each(|key| drop(cluster.put(format!("key{key}"), "old", &USUAL).unwrap()));
         cluster.close().unwrap();
     }
     disk

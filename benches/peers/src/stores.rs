@@ -28,12 +28,8 @@ impl Store for kvsim_core::KeyValueStore {
 
     fn open(directory: &Path) -> Result<Self> {
         let names = ["node1", "node2", "node3"];
-        let store =
-            Self::builder().directory(directory).cache_bytes(CACHE_BYTES / names.len()).build()?;
-        for name in names {
-            store.add_server(name)?;
-        }
-        Ok(store)
+        let builder = Self::builder().directory(directory).servers(names);
+        Ok(builder.cache_bytes(CACHE_BYTES / names.len()).build()?)
     }
 
     fn put(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {

@@ -8,7 +8,7 @@ use crate::error::Error as ClusterError;
 use crate::storage::cache::CacheLimit;
 use crate::storage::store::StoreOptions;
 use crate::storage::wal::SyncPolicy;
-use crate::types::{Level, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES};
+use crate::types::{Level, MAX_NODES, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES, check_new_name};
 
 /// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
 ///
@@ -19,6 +19,7 @@ use crate::types::{Level, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES};
 /// # let path = directory.path();
 /// let store = KeyValueStore::builder()
 ///     .directory(path)
+///     .servers(["a", "b", "c"])
 ///     .sync(SyncPolicy::Always)
 ///     .replicas(3)
 ///     .read_level(Level::One)
@@ -32,12 +33,29 @@ use crate::types::{Level, MAX_REPLICAS, MAX_VALUE_CAP, MAX_VNODES};
 pub struct Builder {
     settings: StoreSettings,
     directory: Option<PathBuf>,
+    servers: Vec<String>,
     /// Separate from `settings`, because only explicit values must match an existing directory.
     vnodes: Option<u16>,
     replicas: Option<u8>,
 }
 
 impl Builder {
+    /// Names servers that the store must have. By default it starts without any.
+    ///
+    /// [`Builder::build`] [adds](KeyValueStore::add_server) those that the directory lacks, and
+    /// never removes one. So a server that you have [removed](KeyValueStore::remove_server) joins
+    /// again at the next start, unless you also remove its name here.
+    ///
+    /// ```
+    /// let store = kvsim_core::KeyValueStore::builder().servers(["a", "b", "c"]).build()?;
+    /// assert_eq!(store.servers(), ["a", "b", "c"]);
+    /// # Ok::<(), kvsim_core::Error>(())
+    /// ```
+    pub fn servers(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
+        let servers = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
+        Builder { servers, ..self }
+    }
+
     /// Sets the number of virtual nodes per unit of weight: 1 to 4,096, by default 150. More spread
     /// the keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one
     /// standard deviation).
@@ -69,8 +87,7 @@ impl Builder {
     /// # let path = directory.path();
     /// use kvsim_core::KeyValueStore;
     ///
-    /// let store = KeyValueStore::builder().directory(path).build()?;
-    /// store.add_server("node1")?;
+    /// let store = KeyValueStore::builder().directory(path).servers(["node1"]).build()?;
     /// store.set("apple", "red")?;
     /// drop(store);
     ///
@@ -159,10 +176,7 @@ impl Builder {
     /// # let directory = tempfile::tempdir().unwrap();
     /// # let path = directory.path();
     /// let builder = || kvsim_core::KeyValueStore::builder().directory(path);
-    /// let store = builder().build()?;
-    /// for name in ["node1", "node2", "node3"] {
-    ///     store.add_server(name)?;
-    /// }
+    /// let store = builder().servers(["node1", "node2", "node3"]).build()?;
     /// store.set("apple", "red")?;
     /// drop(store);
     /// std::fs::remove_dir_all(path.join("node2")).unwrap();
@@ -182,17 +196,21 @@ impl Builder {
     /// ring change.
     ///
     /// # Errors
-    /// E401: a setting is out of range, or the path is empty. E140: `vnodes` or `replicas` does not
-    /// match the directory. E101 to E107: a WAL is corrupt, incomplete or from another store. E110:
-    /// the directory is in use. E120 to E122: an I/O error, which may leave recovery unfinished.
-    /// Other errors leave the directory unchanged.
+    /// E401: a setting is out of range, or the path is empty. E132, E134: a name in `servers` is
+    /// invalid or repeated. E140: `vnodes` or `replicas` does not match the directory. E101 to
+    /// E107: a WAL is corrupt, incomplete or from another store. E110: the directory is in use.
+    /// E120 to E122: an I/O error, which may leave recovery unfinished. Other errors leave the
+    /// directory unchanged.
+    ///
+    /// The missing servers are added last, one by one. If that [fails](KeyValueStore::add_server),
+    /// those that were added stay.
     ///
     /// ```
     /// let refused = kvsim_core::KeyValueStore::builder().replicas(0).build();
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {
-        let Builder { mut settings, directory, vnodes, replicas } = self;
+        let Builder { mut settings, directory, servers, vnodes, replicas } = self;
         settings.vnodes = vnodes.unwrap_or(settings.vnodes);
         settings.replicas = replicas.unwrap_or(settings.replicas);
 
@@ -206,12 +224,37 @@ impl Builder {
                 return Err(ClusterError::Setting { setting, given, least: 1, most }.into());
             }
         }
+        check_servers(&servers)?;
 
         let inner = match directory {
             None => open::in_memory(settings),
             Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
             Some(path) => open::on_disk(&path, settings, replicas, vnodes)?,
         };
-        Ok(KeyValueStore::start(inner))
+        let store = KeyValueStore::start(inner);
+
+        // Even for an existing server, `add_server` first finishes an interrupted ring change. That
+        // fails on a full disk, where the store must still open for reading.
+        let existing = store.servers();
+        for name in servers.iter().filter(|name| !existing.contains(name)) {
+            store.add_server(name)?;
+        }
+        Ok(store)
     }
+}
+
+/// Checks the names of the servers, so that a mistake in them creates no files.
+fn check_servers(names: &[String]) -> Result<(), ClusterError> {
+    let given = names.len();
+    if given > MAX_NODES {
+        return Err(ClusterError::Setting { setting: "servers", given, least: 0, most: MAX_NODES });
+    }
+    for (index, name) in names.iter().enumerate() {
+        check_new_name(name)?;
+        if let Some(earlier) = names[..index].iter().find(|other| other.eq_ignore_ascii_case(name))
+        {
+            return Err(ClusterError::NodeExists { label: earlier.clone() });
+        }
+    }
+    Ok(())
 }

@@ -294,10 +294,8 @@ impl Measure {
                 String::from(if is_down(cluster, name) { "down" } else { "up" })
             }
             Measure::Leader => cluster.inspect().leader().leader?,
-            Measure::Primary(key) => {
-                cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?
-            }
-            Measure::Value { key, name } => match cluster.peek(name, key.as_bytes())? {
+            Measure::Primary(key) => cluster.locate(key).ok()?.replicas.into_iter().next()?,
+            Measure::Value { key, name } => match cluster.peek(name, key)? {
                 Some(value) => escape::abbreviated(&value),
                 None => "(nil)".to_owned(),
             },
@@ -378,7 +376,7 @@ mod tests {
     fn interrupt_does_not_change_a_measure() {
         let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.put(b"apple", b"red", &Default::default()).unwrap();
+        cluster.put("apple", "red", &Default::default()).unwrap();
         let baseline = Baseline::capture(&cluster);
         cluster.add_node("node2", 1.0).unwrap();
 

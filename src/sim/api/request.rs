@@ -25,11 +25,11 @@ pub struct KeyRequest {
 impl KeyRequest {
     /// Returns a request, or E130 if `key` is empty or too long.
     pub fn new(
-        key: &[u8],
+        key: impl AsRef<[u8]>,
         action: KeyAction,
         options: &RequestOptions,
     ) -> Result<KeyRequest, Error> {
-        Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
+        Ok(KeyRequest { key: Key::new(key.as_ref())?, action, options: options.clone() })
     }
 
     /// Returns the request that commits a transaction, or `None` if it has no keys.

@@ -15,18 +15,22 @@ use super::Cluster;
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 
 impl Cluster {
-    /// Removes nodes in one change and waits for it.
+    /// Like [`Cluster::force_remove_node`], for several nodes in one change.
     ///
-    /// Several nodes can leave together only by `force`, when all of them are down. Removing them
-    /// one by one may be impossible, because each removal could need the others.
+    /// Several nodes can leave together only when all of them are down. Removing them one by one
+    /// may be impossible, because each removal could need the others.
     #[doc(hidden)]
-    pub fn remove_nodes(
+    pub fn force_remove_nodes(
         &mut self,
         names: &[impl AsRef<str>],
-        force: bool,
     ) -> Result<RingChangeReport, Error> {
         let names = names.iter().map(|name| name.as_ref().to_owned()).collect();
-        let result = self.run_admin(AdminCommand::RemoveNodes { names, force })?;
+        self.run_removal(AdminCommand::RemoveNodes { names, force: true })
+    }
+
+    /// Runs an [`AdminCommand::RemoveNodes`] until it is done.
+    pub(super) fn run_removal(&mut self, removal: AdminCommand) -> Result<RingChangeReport, Error> {
+        let result = self.run_admin(removal)?;
         if let AdminResult::Removed(report) = result {
             Ok(report)
         } else {
@@ -97,8 +101,16 @@ impl Cluster {
 
     /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
     #[doc(hidden)]
-    pub fn start_remove_node(&mut self, name: &str, force: bool) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::RemoveNodes { names: vec![name.to_owned()], force })
+    pub fn start_remove_node(&mut self, name: &str) -> Result<(), Error> {
+        let names = vec![name.to_owned()];
+        AdminJob::launch(self, AdminCommand::RemoveNodes { names, force: false })
+    }
+
+    /// Like [`Cluster::force_remove_node`], but returns as soon as the leader has begun the change.
+    #[doc(hidden)]
+    pub fn start_force_remove_node(&mut self, name: &str) -> Result<(), Error> {
+        let names = vec![name.to_owned()];
+        AdminJob::launch(self, AdminCommand::RemoveNodes { names, force: true })
     }
 }
 

@@ -598,6 +598,6 @@ mod tests {
             matches!(&error, Error::ReceiverNotRestored { label: name } if name == "node2"),
             "{error}"
         );
-        cluster.remove_node("node1", false).unwrap();
+        cluster.remove_node("node1").unwrap();
     }
 }

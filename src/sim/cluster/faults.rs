@@ -46,22 +46,25 @@ impl Cluster {
         self.cut_power(name).map(drop)
     }
 
-    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the
-    /// second.
+    /// Cuts the network between `sides`, in both directions.
     ///
     /// A single side is cut off from all other nodes, including those that join later. With more
     /// sides, unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node
     /// is on two sides.
-    pub fn partition(
+    pub fn partition(&mut self, sides: &[Vec<impl AsRef<str>>]) -> Result<(), Error> {
+        let sides = sides.iter().map(|side| owned_names(side)).collect();
+        self.inject(Fault::Partition { sides, is_one_way: false }).map(drop)
+    }
+
+    /// Like [`Cluster::partition`], but loses only the messages that the nodes in `from` send to
+    /// the nodes in `to`.
+    pub fn partition_one_way(
         &mut self,
-        sides: &[Vec<impl AsRef<str>>],
-        is_one_way: bool,
+        from: &[impl AsRef<str>],
+        to: &[impl AsRef<str>],
     ) -> Result<(), Error> {
-        let sides: Vec<_> = sides
-            .iter()
-            .map(|side| side.iter().map(|name| name.as_ref().to_owned()).collect())
-            .collect();
-        self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
+        let sides = vec![owned_names(from), owned_names(to)];
+        self.inject(Fault::Partition { sides, is_one_way: true }).map(drop)
     }
 
     /// Drops `percent` of all messages; 0 ends the fault.
@@ -195,4 +198,8 @@ impl Cluster {
         }
         notes
     }
+}
+
+fn owned_names(names: &[impl AsRef<str>]) -> Vec<String> {
+    names.iter().map(|name| name.as_ref().to_owned()).collect()
 }

@@ -30,10 +30,10 @@ fn verdict(mut cluster: Cluster) -> Vec<Violation> {
 /// with who kept it.
 pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
-    drop(cluster.put(b"key", b"old", &via("node1")));
+    drop(cluster.put("key", "old", &via("node1")));
     drop(cluster.kill("node3"));
     cluster.advance(LONGER_THAN_A_DEATH);
-    drop(cluster.delete(b"key", &via("node1")));
+    drop(cluster.delete("key", &via("node1")));
     drop(cluster.repair());
     drop(cluster.kill("node1"));
     drop(cluster.restart("node1"));
@@ -50,10 +50,10 @@ pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
         .into_iter()
         .filter(|it| *it != leader)
         .collect();
-    drop(cluster.partition(&[vec![others[0].clone()], vec![others[1].clone()]], false));
-    drop(cluster.put(b"key", b"old", &via(&others[0])));
+    drop(cluster.partition(&[vec![others[0].clone()], vec![others[1].clone()]]));
+    drop(cluster.put("key", "old", &via(&others[0])));
     cluster.advance(LONGER_THAN_A_DEADLINE);
-    drop(cluster.delete(b"key", &via(&leader)));
+    drop(cluster.delete("key", &via(&leader)));
     drop(cluster.repair());
     cluster.heal(HealScope::Network);
     cluster.advance(LONGER_THAN_A_DEADLINE);
@@ -64,12 +64,12 @@ pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
 pub(crate) fn lost_tail(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Never);
     drop(cluster.kill("node2"));
-    drop(cluster.put(b"key", b"value", &via("node1")));
+    drop(cluster.put("key", "value", &via("node1")));
     drop(cluster.power_loss("node1"));
     drop(cluster.kill("node3"));
     drop(cluster.restart("node2"));
     drop(cluster.restart("node1"));
-    drop(cluster.get(b"key", &via("node2")));
+    drop(cluster.get("key", &via("node2")));
     verdict(cluster)
 }
 
@@ -78,10 +78,10 @@ pub(crate) fn lost_tail(seed: u64) -> Vec<Violation> {
 pub(crate) fn stale_minority(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     let sides = [vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]];
-    drop(cluster.put(b"key", b"old", &RequestOptions { level: Some(Level::All), ..via("node1") }));
-    drop(cluster.partition(&sides, false));
-    drop(cluster.put(b"key", b"new", &via("node1")));
-    drop(cluster.get(b"key", &via("node3")));
+    drop(cluster.put("key", "old", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.partition(&sides));
+    drop(cluster.put("key", "new", &via("node1")));
+    drop(cluster.get("key", &via("node3")));
     verdict(cluster)
 }
 
@@ -89,12 +89,12 @@ pub(crate) fn stale_minority(seed: u64) -> Vec<Violation> {
 pub(crate) fn late_commit(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Always);
     drop(cluster.set_disk("node2", Some(DiskFault::Slow)));
-    drop(cluster.put(b"first", b"value", &via("node1")));
+    drop(cluster.put("first", "value", &via("node1")));
     drop(cluster.kill("node2"));
     drop(cluster.restart("node2"));
     drop(cluster.put(
-        b"second",
-        b"value",
+        "second",
+        "value",
         &RequestOptions { level: Some(Level::All), ..via("node1") },
     ));
     drop(cluster.power_loss("node2"));

@@ -28,7 +28,7 @@ impl SeedRun<'_> {
         let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.say("put every key --consistency all".to_owned());
         self.on_every_key(&keys, &|cluster, key| {
-            cluster.start_put(key, &last_value(key), &everywhere)
+            cluster.start_put(key, last_value(key), &everywhere)
         })?;
 
         let names: Vec<String> = self.names().collect();
@@ -108,7 +108,7 @@ impl SeedRun<'_> {
         }
         // The recovery may have completed the removal of the last node.
         if !cluster.inspect().nodes().is_empty() {
-            cluster.put(b"recovered", b"", &RequestOptions::default())?;
+            cluster.put("recovered", "", &RequestOptions::default())?;
         }
         let mut violation = cluster.check().violations.into_iter().next();
         if let Some(violation) = &mut violation {

@@ -320,7 +320,7 @@ impl SeedRun<'_> {
                 return Ok(None);
             }
             self.say(format!("removenode {} --force", left.join(" ")));
-            match self.cluster.remove_nodes(&left, true) {
+            match self.cluster.force_remove_nodes(&left) {
                 // The leader has to hear first from nodes that were just started.
                 Err(_) if self.cluster.now() < deadline => {
                     self.wait_until(Duration::SECOND, |_| false)?

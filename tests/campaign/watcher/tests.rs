@@ -44,7 +44,7 @@ fn cluster_on(backing: Backing) -> Cluster {
     cluster.add_node("b", 1.0).unwrap();
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
     for key in 0..20 {
-        cluster.put(key.to_string().as_bytes(), b"value", &all).unwrap();
+        cluster.put(key.to_string(), "value", &all).unwrap();
     }
     // It takes copies that the others drop.
     cluster.add_node("c", 1.0).unwrap();
@@ -135,14 +135,14 @@ fn check_reports_what_only_the_watcher_finds() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.watch(is_watched);
         let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
-        cluster.put(b"a", b"1", &all).unwrap();
+        cluster.put("a", "1", &all).unwrap();
 
         // Only a restart shows the loss, and the next put leaves no trace of it in the state.
         discard_all(&cluster, A);
         cluster.world_view().hosts.store(A).unwrap().sync().unwrap();
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
-        cluster.put(b"a", b"2", &all).unwrap();
+        cluster.put("a", "2", &all).unwrap();
 
         let found = cluster.check().violations;
         assert_eq!(cluster.first_violation().is_some(), is_watched);
@@ -226,7 +226,7 @@ fn detects_unfounded_membership_beliefs() {
     assert_eq!(caught(&cluster), ["MEM-3"]);
     believe(&mut cluster, &[believed(1, true)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2"]);
-    cluster.remove_node("b", false).unwrap();
+    cluster.remove_node("b").unwrap();
     believe(&mut cluster, &[believed(1, false)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2", "MEM-4"]);
 }
@@ -406,7 +406,7 @@ fn detects_acknowledged_write_without_copies() {
     while cluster.world_view().topology.stage().is_none() {
         cluster.step();
     }
-    let id = cluster.start_put(b"7", b"again", &RequestOptions::default()).unwrap();
+    let id = cluster.start_put("7", "again", &RequestOptions::default()).unwrap();
     while cluster.take_answer(id).is_none() {
         cluster.step();
         for node in cluster.world_view().hosts.ids() {
@@ -466,7 +466,7 @@ fn detects_version_regression() {
 #[test]
 fn early_tombstone_purge_is_not_violation() {
     let mut cluster = cluster();
-    let id = cluster.start_delete(b"3", &RequestOptions::default()).unwrap();
+    let id = cluster.start_delete("3", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
 
     // Every replica has it, and a floor above it, when the coordinator hears of the second.
@@ -501,7 +501,7 @@ fn election_waits_for_incoming_voters() {
 
     let leader = cluster.world_view().ready_leader().unwrap();
     let name = cluster.world_view().hosts.name(leader);
-    cluster.start_remove_node(&name, false).unwrap();
+    cluster.start_remove_node(&name).unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
@@ -539,8 +539,8 @@ fn restart_check_skips_purged_keys() {
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.watch(true);
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
-    cluster.put(b"a", b"1", &all).unwrap();
-    cluster.delete(b"a", &all).unwrap();
+    cluster.put("a", "1", &all).unwrap();
+    cluster.delete("a", &all).unwrap();
     cluster.repair().unwrap();
     cluster.advance(Duration::from_secs(5));
 
@@ -560,7 +560,7 @@ fn restart_check_skips_purged_keys() {
     with_watcher(&mut cluster, |watcher, world| watcher.on_restart(world, A, false));
     assert_eq!(caught(&cluster), [""; 0]);
 
-    cluster.put(b"b", b"1", &all).unwrap();
+    cluster.put("b", "1", &all).unwrap();
     discard_all(&cluster, A);
     with_watcher(&mut cluster, |watcher, world| watcher.on_restart(world, A, false));
     assert_eq!(caught(&cluster), ["KV-2"]);
@@ -622,11 +622,11 @@ fn forced_removal_must_copy_from_survivors() {
     cluster.watch(true);
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
     for key in 0..20_u8 {
-        cluster.put(&[key], b"value", &all).unwrap();
+        cluster.put([key], "value", &all).unwrap();
     }
     cluster.kill("node4").unwrap();
     cluster.advance(Duration::from_secs(10));
-    cluster.remove_node("node4", true).unwrap();
+    cluster.force_remove_node("node4").unwrap();
     assert!(watcher_of(&cluster).unwrap().moves.copied > 5);
 }
 
@@ -648,9 +648,9 @@ fn write_excuses_divergence_of_its_own_key_only() {
 
     cluster.repair().unwrap();
     diverge(&cluster);
-    cluster.put(b"8", b"other", &RequestOptions::default()).unwrap();
+    cluster.put("8", "other", &RequestOptions::default()).unwrap();
     assert!(is_found(&mut cluster), "a write of another key is no excuse");
-    cluster.put(b"7", b"again", &RequestOptions::default()).unwrap();
+    cluster.put("7", "again", &RequestOptions::default()).unwrap();
     diverge(&cluster);
     assert!(!is_found(&mut cluster), "a client wrote since");
     cluster.watch(false);

@@ -43,12 +43,12 @@ fn initial_nodes_start_immediately() {
 #[test]
 fn put_get_delete() {
     let mut cluster = cluster_of(3, ClusterConfig::default());
-    let written = cluster.put(b"apple", b"1", &PLAIN).unwrap();
+    let written = cluster.put("apple", "1", &PLAIN).unwrap();
     assert_eq!(
         (written.needed, written.acks.len(), written.existed, written.newer),
         (2, 2, false, None)
     );
-    assert_eq!(written.replicas.join(" "), cluster.locate(b"apple").unwrap().replicas.join(" "));
+    assert_eq!(written.replicas.join(" "), cluster.locate("apple").unwrap().replicas.join(" "));
     assert_eq!(
         written.acks[0], written.replicas[0],
         "the coordinator is the first replica and answers first"
@@ -60,19 +60,19 @@ fn put_get_delete() {
         written.took
     );
 
-    let read = cluster.get(b"apple", &PLAIN).unwrap();
+    let read = cluster.get("apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
     assert_eq!(read.repaired, []);
 
-    let deleted = cluster.delete(b"apple", &PLAIN).unwrap();
+    let deleted = cluster.delete("apple", &PLAIN).unwrap();
     assert!(deleted.existed);
     assert!(deleted.version > written.version);
 
-    let read = cluster.get(b"apple", &PLAIN).unwrap();
+    let read = cluster.get("apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (None, Some(deleted.version)));
-    assert!(!cluster.delete(b"apple", &PLAIN).unwrap().existed);
-    assert!(!cluster.delete(b"pear", &PLAIN).unwrap().existed);
-    assert_eq!(cluster.get(b"banana", &PLAIN).unwrap().version, None);
+    assert!(!cluster.delete("apple", &PLAIN).unwrap().existed);
+    assert!(!cluster.delete("pear", &PLAIN).unwrap().existed);
+    assert_eq!(cluster.get("banana", &PLAIN).unwrap().version, None);
     assert_sound(&mut cluster);
 }
 
@@ -82,39 +82,39 @@ fn consistency_level_sets_required_acks() {
     for (level, needed) in
         [(Level::One, 1), (Level::Two, 2), (Level::Three, 3), (Level::Quorum, 2), (Level::All, 3)]
     {
-        let written = cluster.put(b"key", level.name().as_bytes(), &at(level)).unwrap();
+        let written = cluster.put("key", level.name().as_bytes(), &at(level)).unwrap();
         assert_eq!((written.needed, written.acks.len()), (needed, needed));
-        let read = cluster.get(b"key", &at(level)).unwrap();
+        let read = cluster.get("key", &at(level)).unwrap();
         assert_eq!((read.needed, read.acks.len()), (needed, needed));
     }
     cluster.set_default_levels(Levels::both(Level::All)).unwrap();
-    assert_eq!(cluster.put(b"key", b"x", &PLAIN).unwrap().needed, 3);
+    assert_eq!(cluster.put("key", "x", &PLAIN).unwrap().needed, 3);
 }
 
 #[test]
 fn any_node_can_coordinate() {
     let mut cluster = cluster_of(5, small(1));
-    let replicas = cluster.locate(b"key").unwrap().replicas;
+    let replicas = cluster.locate("key").unwrap().replicas;
     for node in ["node1", "node2", "node3", "node4", "node5"] {
         let via = RequestOptions { via: Some(node.to_owned()), ..PLAIN };
-        let written = cluster.put(b"key", node.as_bytes(), &via).unwrap();
+        let written = cluster.put("key", node.as_bytes(), &via).unwrap();
         assert_eq!(written.replicas.join(" "), replicas.join(" "));
-        assert_eq!(cluster.get(b"key", &via).unwrap().value, Some(node.as_bytes().into()));
+        assert_eq!(cluster.get("key", &via).unwrap().value, Some(node.as_bytes().into()));
     }
     let stranger = RequestOptions { via: Some("NODE1".to_owned()), ..PLAIN };
-    assert_eq!(code(cluster.put(b"key", b"x", &stranger)), "KV-E133");
+    assert_eq!(code(cluster.put("key", "x", &stranger)), "KV-E133");
     cluster.kill("node2").unwrap();
     let dead = RequestOptions { via: Some("node2".to_owned()), ..PLAIN };
-    assert_eq!(code(cluster.get(b"key", &dead)), "KV-E136");
+    assert_eq!(code(cluster.get("key", &dead)), "KV-E136");
 }
 
 #[test]
 fn bad_input_changes_nothing() {
     let mut cluster = cluster_of(0, small(1));
     for result in [
-        cluster.put(b"k", b"v", &PLAIN).err(),
-        cluster.get(b"k", &PLAIN).err(),
-        cluster.locate(b"k").err(),
+        cluster.put("k", "v", &PLAIN).err(),
+        cluster.get("k", &PLAIN).err(),
+        cluster.locate("k").err(),
     ] {
         assert_eq!(result.unwrap().code(), "KV-E135");
     }
@@ -122,9 +122,9 @@ fn bad_input_changes_nothing() {
 
     cluster.add_node("a", 1.0).unwrap();
     let hash = cluster.inspect().event_hash();
-    assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
-    assert_eq!(code(cluster.get(&[b'k'; 1_025], &PLAIN)), "KV-E130");
-    assert_eq!(code(cluster.put(b"k", &vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
+    assert_eq!(code(cluster.put("", "v", &PLAIN)), "KV-E130");
+    assert_eq!(code(cluster.get([b'k'; 1_025], &PLAIN)), "KV-E130");
+    assert_eq!(code(cluster.put("k", vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
     for name in ["", "../x", "-a", "FORMAT", "lock", &"n".repeat(64)] {
         assert_eq!(code(cluster.add_node(name, 1.0)), "KV-E132");
     }
@@ -134,7 +134,7 @@ fn bad_input_changes_nothing() {
     }
 
     for result in [
-        cluster.remove_node("b", false).err(),
+        cluster.remove_node("b").err(),
         cluster.kill("b").err(),
         cluster.restart("b").err(),
         cluster.inspect().keys(Some("b")).err(),
@@ -146,20 +146,20 @@ fn bad_input_changes_nothing() {
     assert_eq!(code(cluster.restart("a")), "KV-E136");
     assert_eq!(cluster.inspect().event_hash(), hash);
     assert_eq!(cluster.inspect().nodes().len(), 1);
-    cluster.put(&[b'k'; 1_024], &vec![0; 1 << 20], &PLAIN).unwrap();
+    cluster.put([b'k'; 1_024], vec![0; 1 << 20], &PLAIN).unwrap();
 }
 
 #[test]
 fn last_node_with_keys_cannot_leave() {
     let mut cluster = cluster_of(1, small(1));
     fill(&mut cluster, 3);
-    let error = cluster.remove_node("node1", false).unwrap_err();
+    let error = cluster.remove_node("node1").unwrap_err();
     assert!(matches!(&error, Error::LastCopy { keys: 3, .. }), "{error}");
     assert_eq!(cluster.clear_data().unwrap(), 3);
-    cluster.remove_node("node1", true).unwrap();
-    assert_eq!(code(cluster.get(b"key1", &PLAIN)), "KV-E135");
+    cluster.force_remove_node("node1").unwrap();
+    assert_eq!(code(cluster.get("key1", &PLAIN)), "KV-E135");
     cluster.add_node("node1", 1.0).unwrap();
-    assert_eq!(cluster.get(b"key1", &PLAIN).unwrap().value, None);
+    assert_eq!(cluster.get("key1", &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);
 }
 
@@ -169,7 +169,7 @@ fn concurrent_ring_change_is_rejected() {
     cluster.start_add_node("b", 1.0).unwrap();
     assert_eq!(code(cluster.start_add_node("c", 1.0)), "KV-E301");
     assert_eq!(code(cluster.start_add_node("B", 1.0)), "KV-E134");
-    assert_eq!(code(cluster.start_remove_node("node1", false)), "KV-E301");
+    assert_eq!(code(cluster.start_remove_node("node1")), "KV-E301");
     assert_eq!(code(cluster.clear_data()), "KV-E301");
 
     let states = cluster.inspect().nodes().iter().map(|node| node.state).collect::<Vec<_>>();
@@ -197,7 +197,7 @@ fn concurrent_ring_change_is_rejected() {
     assert!(cluster.session().take_ring_change().unwrap().1.is_ok());
     assert!(cluster.session().take_ring_change().is_none());
 
-    cluster.start_remove_node("node1", false).unwrap();
+    cluster.start_remove_node("node1").unwrap();
     assert_eq!(code(cluster.start_add_node("NODE1", 1.0)), "KV-E134");
     while cluster.inspect().nodes()[1].state == NodeState::Up {
         assert!(cluster.step());
@@ -209,14 +209,14 @@ fn concurrent_ring_change_is_rejected() {
 fn value_expires_after_ttl() {
     let mut cluster = cluster_of(3, small(1));
     let ttl = RequestOptions { ttl: Some(Duration::from_millis(50).into()), ..PLAIN };
-    cluster.put(b"short", b"1", &ttl).unwrap();
-    cluster.put(b"long", b"2", &PLAIN).unwrap();
+    cluster.put("short", "1", &ttl).unwrap();
+    cluster.put("long", "2", &PLAIN).unwrap();
     assert_eq!(cluster.inspect().count(), 2);
-    assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, Some((*b"1").into()));
+    assert_eq!(cluster.get("short", &PLAIN).unwrap().value, Some((*b"1").into()));
     cluster.advance(Duration::from_millis(50));
-    assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, None);
+    assert_eq!(cluster.get("short", &PLAIN).unwrap().value, None);
     assert_eq!(cluster.inspect().keys(None).unwrap(), [b"long".to_vec()]);
-    assert!(!cluster.delete(b"short", &PLAIN).unwrap().existed);
+    assert!(!cluster.delete("short", &PLAIN).unwrap().existed);
     assert_sound(&mut cluster);
 }
 
@@ -226,9 +226,9 @@ fn clear_deletes_all_keys() {
     fill(&mut cluster, 20);
     assert_eq!(cluster.clear_data().unwrap(), 20);
     assert_eq!((cluster.inspect().count(), cluster.clear_data().unwrap()), (0, 0));
-    cluster.put(b"key1", b"new", &PLAIN).unwrap();
-    assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"new").into()));
-    assert_eq!(cluster.get(b"key2", &at(Level::All)).unwrap().value, None);
+    cluster.put("key1", "new", &PLAIN).unwrap();
+    assert_eq!(cluster.get("key1", &at(Level::All)).unwrap().value, Some((*b"new").into()));
+    assert_eq!(cluster.get("key2", &at(Level::All)).unwrap().value, None);
     assert_sound(&mut cluster);
 }
 
@@ -237,7 +237,7 @@ fn clear_hides_keys_of_a_node_that_has_missed_it() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 2);
     super::clear_unknown_to(&mut cluster, "node3");
-    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]]).unwrap();
     cluster.restart("node3").unwrap();
     assert_eq!(cluster.inspect().count(), 0);
 }
@@ -246,7 +246,7 @@ fn clear_hides_keys_of_a_node_that_has_missed_it() {
 fn merging_keeps_up_with_overwrites() {
     let mut cluster = add_nodes(1, open_segmented(16 << 10, small(1), Backing::Memory));
     for number in 0..1_000 {
-        cluster.put(format!("key{}", number % 10).as_bytes(), &[b'x'; 1_000], &PLAIN).unwrap();
+        cluster.put(format!("key{}", number % 10), [b'x'; 1_000], &PLAIN).unwrap();
         // A single node answers at once, and merges only while time passes.
         cluster.advance(Duration::from_millis(1));
     }
@@ -279,7 +279,7 @@ fn stats_add_up() {
         .sum();
     assert_eq!(by_node, 600);
 
-    let placed = cluster.locate(b"key7").unwrap();
+    let placed = cluster.locate("key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
     assert!(
         placed.replicas.iter().all(|node| cluster
@@ -304,7 +304,7 @@ fn stats_add_up() {
 #[test]
 fn events_trace_an_operation() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.put(b"apple", b"1", &PLAIN).unwrap();
+    cluster.put("apple", "1", &PLAIN).unwrap();
     let kinds: Vec<&str> = cluster
         .inspect()
         .last_events(100, None, None)
@@ -329,14 +329,14 @@ fn events_trace_an_operation() {
 fn operations_in_flight_are_bounded() {
     let mut cluster = cluster_of(1, small(1));
     let ids: Vec<_> =
-        (0..MAX_IN_FLIGHT).map(|_| cluster.start_put(b"k", b"v", &PLAIN).unwrap()).collect();
-    assert_eq!(code(cluster.start_get(b"k", &PLAIN)), "KV-E203");
+        (0..MAX_IN_FLIGHT).map(|_| cluster.start_put("k", "v", &PLAIN).unwrap()).collect();
+    assert_eq!(code(cluster.start_get("k", &PLAIN)), "KV-E203");
     cluster.advance(Duration::from_secs(3));
     for id in ids {
         assert!(cluster.take_answer(id).unwrap().is_ok());
         assert!(cluster.take_answer(id).is_none(), "an answer is given once");
     }
-    cluster.get(b"k", &PLAIN).unwrap();
+    cluster.get("k", &PLAIN).unwrap();
     assert_sound(&mut cluster);
 }
 
@@ -352,7 +352,7 @@ fn concurrent_puts_use_group_commit() {
     };
     let before = commits(&cluster);
     for key in 0..100 {
-        cluster.start_put(format!("{key}").as_bytes(), b"v", &PLAIN).unwrap();
+        cluster.start_put(format!("{key}"), "v", &PLAIN).unwrap();
     }
     cluster.advance(Duration::from_secs(3));
 

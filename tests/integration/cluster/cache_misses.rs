@@ -12,7 +12,7 @@ use super::{at, cluster_of, small};
 fn cold_cluster(nodes: u32, config: ClusterConfig) -> Cluster {
     let mut cluster = cluster_of(nodes, config);
     for key in [b"a", b"b"] {
-        cluster.put(key, b"1", &at(Level::All)).unwrap();
+        cluster.put(key, "1", &at(Level::All)).unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster
@@ -32,7 +32,7 @@ fn only_a_miss_reads_the_disk() {
     assert_eq!(get(&mut cluster, b"b"), (1, Some(ValueSource::Disk)));
     assert_eq!(get(&mut cluster, b"a"), (1, Some(ValueSource::Disk)));
 
-    cluster.delete(b"b", &RequestOptions::default()).unwrap();
+    cluster.delete("b", &RequestOptions::default()).unwrap();
     assert_eq!(get(&mut cluster, b"b"), (0, None));
     assert_eq!(get(&mut cluster, b"never written"), (0, None));
 }
@@ -87,7 +87,7 @@ fn scans_transfers_and_repair_pay_nothing() {
     let end_time = |miss_cost| {
         let mut cluster = cold_cluster(2, ClusterConfig { miss_cost, ..small(1) });
         let as_in_dump = RequestOptions { cache: CacheMode::Peek, ..RequestOptions::default() };
-        cluster.get(b"a", &as_in_dump).unwrap();
+        cluster.get("a", &as_in_dump).unwrap();
         cluster.add_node("node3", 1.0).unwrap();
         cluster.repair().unwrap();
         cluster.now()
@@ -99,9 +99,9 @@ fn scans_transfers_and_repair_pay_nothing() {
 fn get_during_disk_read() -> (Cluster, String, OperationId) {
     let miss_cost = Duration::from_millis(8);
     let mut cluster = cold_cluster(2, ClusterConfig { replicas: 1, miss_cost, ..small(1) });
-    let replica = cluster.locate(b"a").unwrap().replicas[0].to_string();
+    let replica = cluster.locate("a").unwrap().replicas[0].to_string();
     let via = cluster.members().into_iter().find(|node| *node != replica);
-    let id = cluster.start_get(b"a", &RequestOptions { via, ..RequestOptions::default() }).unwrap();
+    let id = cluster.start_get("a", &RequestOptions { via, ..RequestOptions::default() }).unwrap();
     cluster.advance(Duration::from_millis(5));
     (cluster, replica, id)
 }

@@ -120,7 +120,7 @@ fn bytes_of_requests_and_replies_take_time() {
     };
     assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
 
-    let get = cluster.get(b"kvsim:client:1", &at(Level::One)).unwrap();
+    let get = cluster.get("kvsim:client:1", &at(Level::One)).unwrap();
     assert_near(ms(get.took.into()), 2.0, 1.0);
 }
 
@@ -198,7 +198,7 @@ fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(reads(2_000, Duration::SECOND)).unwrap();
     cluster.advance(Duration::from_millis(100));
-    cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
+    cluster.partition(&[vec!["node1"], vec!["node2"]]).unwrap();
     let get = finish(&mut cluster).operations[1];
     assert!(get.failed + get.indeterminate == 0, "{get:?}");
     assert!(get.p95 > Duration::from_millis(10), "{get:?}");
@@ -216,7 +216,7 @@ fn budget_fails_no_read_on_a_slow_network() {
         cluster.advance(Duration::from_millis(200));
         cluster.inject(Fault::Latency(slow.clone())).unwrap();
         cluster.advance(Duration::SECOND);
-        cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
+        cluster.partition(&[vec!["node1"], vec!["node2"]]).unwrap();
         let get = finish(&mut cluster).operations[1];
         assert_eq!(get.failed + get.indeterminate, 0, "{get:?}");
     }
@@ -327,7 +327,7 @@ fn overload_never_looks_like_death() {
 fn join_names_the_overload_that_rolls_it_back() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(10_000), ..Capacity::new(1_000) });
     for key in 0..120_u8 {
-        cluster.put(&[key], &[b'x'; 2_000], &super::at(kvsim::Level::All)).unwrap();
+        cluster.put([key], [b'x'; 2_000], &super::at(kvsim::Level::All)).unwrap();
     }
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert!(
@@ -386,7 +386,7 @@ fn forced_removal_uses_all_donors_at_once() {
     );
     cluster.kill("node20").unwrap();
     cluster.advance(seconds(10));
-    let report = cluster.remove_node("node20", true).unwrap();
+    let report = cluster.force_remove_node("node20").unwrap();
     let one_by_one = Duration::from_micros(report.copied * 10_000);
     assert!(report.copied > 100, "{report:?}");
     assert!(report.took < (one_by_one / 2).into(), "{report:?}");
@@ -422,10 +422,10 @@ fn operations_in_flight_count_per_coordinator() {
     let via =
         |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
     for _ in 0..MAX_IN_FLIGHT {
-        cluster.start_get(b"k", &via("node1")).unwrap();
+        cluster.start_get("k", &via("node1")).unwrap();
     }
-    assert_eq!(cluster.start_get(b"k", &via("node1")).unwrap_err().code(), "KV-E203");
-    cluster.start_get(b"k", &via("node2")).unwrap();
+    assert_eq!(cluster.start_get("k", &via("node1")).unwrap_err().code(), "KV-E203");
+    cluster.start_get("k", &via("node2")).unwrap();
 }
 
 #[test]
@@ -433,9 +433,9 @@ fn read_asks_further_replicas_at_its_hedge() {
     let took = |hedge: Option<u64>| {
         let hedge = hedge.map(Duration::from_millis);
         let mut cluster = cluster_of(3, ClusterConfig { hedge, ..small(1) });
-        let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
+        let second = cluster.locate("k").unwrap().replicas.swap_remove(1);
         cluster.pause(&second).unwrap();
-        let answer = cluster.get(b"k", &RequestOptions::default());
+        let answer = cluster.get("k", &RequestOptions::default());
         answer
             .map(|report| report.took.as_micros() / 1_000 / 5 * 5)
             .map_err(|error| error.to_string().replace(&second, "second"))
@@ -513,10 +513,10 @@ fn restarted_coordinator_prolongs_no_overload() {
 #[test]
 fn read_asks_as_many_replicas_as_its_level() {
     let mut cluster = busy(3, fixed());
-    cluster.put(b"k", b"v", &at(Level::All)).unwrap();
+    cluster.put("k", "v", &at(Level::All)).unwrap();
     let requests = [Level::One, Level::Quorum, Level::All].map(|level| {
         let before = cluster.inspect().metrics().queues.unwrap().arrived;
-        cluster.get(b"k", &at(level)).unwrap();
+        cluster.get("k", &at(level)).unwrap();
         cluster.advance(Duration::SECOND);
         cluster.inspect().metrics().queues.unwrap().arrived - before
     });

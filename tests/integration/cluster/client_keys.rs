@@ -123,7 +123,7 @@ fn preload_waits_for_no_faulty_node() {
     assert_eq!(keys_after(|it| it.drop_messages(50.0)), 50);
     assert_eq!(keys_after(|it| it.slow("node1", 1_000.0).unwrap()), 50);
     assert_eq!(
-        keys_after(|it| it.partition(&[vec!["node1"], vec!["node2", "node3"]], false).unwrap()),
+        keys_after(|it| it.partition(&[vec!["node1"], vec!["node2", "node3"]]).unwrap()),
         50
     );
 

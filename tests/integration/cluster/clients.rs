@@ -21,7 +21,7 @@ fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert!(cluster.clients().take_report().is_none(), "the changes took less than half a second");
 
     cluster.advance(Duration::SECOND);
@@ -82,7 +82,7 @@ fn changes_under_load_count_copies_from_clients() {
         assert!(join.notes.iter().any(|note| note.contains("outside these transfers")), "{join:?}");
 
         // Each client may have a write on its way to a new replica.
-        let removal = cluster.remove_node("node2", false).unwrap();
+        let removal = cluster.remove_node("node2").unwrap();
         assert!(removal.minimum - removal.copied <= 20, "{removal:?}");
         assert!(removal.transferred < removal.copied, "{removal:?}");
     }

@@ -32,9 +32,7 @@ fn ahead_by(us: i64) -> Cluster {
     let mut cluster = cluster_of(5, small(1));
     cluster.rig().skew_all(us);
     fill(&mut cluster, 40);
-    (10..40).for_each(|key| {
-        drop(cluster.delete(format!("key{key}").as_bytes(), &at(Level::All)).unwrap())
-    });
+    (10..40).for_each(|key| drop(cluster.delete(format!("key{key}"), &at(Level::All)).unwrap()));
     assert!(cluster.repair().unwrap().compared.tombstones > 0);
     cluster
 }
@@ -50,7 +48,7 @@ fn writes_succeed_after_step_back() {
     }
     cluster.advance(Duration::from_secs(5));
     ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
-    cluster.delete(b"key3", &at(Level::Quorum)).unwrap();
+    cluster.delete("key3", &at(Level::Quorum)).unwrap();
     assert_eq!(value(&mut cluster, "key3"), None);
     assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 0);
     assert_sound(&mut cluster);
@@ -62,8 +60,8 @@ fn values_expire_after_step_back() {
     cluster.rig().skew_all(0);
     cluster
         .put(
-            b"key1",
-            b"brief",
+            "key1",
+            "brief",
             &RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) },
         )
         .unwrap();
@@ -76,7 +74,7 @@ fn values_expire_after_step_back() {
 fn put_for(cluster: &mut Cluster, key: &str, seconds: u64) {
     let options =
         RequestOptions { ttl: Some(Duration::from_secs(seconds).into()), ..at(Level::All) };
-    cluster.put(key.as_bytes(), b"brief", &options).unwrap();
+    cluster.put(key.as_bytes(), "brief", &options).unwrap();
 }
 
 #[test]
@@ -100,8 +98,8 @@ fn ttl_from_skewed_coordinator_expires() {
     cluster.skew("node1", HOUR_US).unwrap();
     cluster
         .put(
-            b"apple",
-            b"1",
+            "apple",
+            "1",
             &RequestOptions { ttl: Some(Duration::SECOND.into()), ..via("node1", Level::All) },
         )
         .unwrap();
@@ -160,12 +158,12 @@ fn read_repairs_a_version_from_the_future() {
     let mut cluster = cluster_of(3, small(1));
     cluster.rig().skew_all(HOUR_US);
     cluster.kill("node3").unwrap();
-    cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
+    cluster.put("apple", "1", &via("node1", Level::Quorum)).unwrap();
     cluster.kill("node1").unwrap();
     cluster.rig().skew_all(0);
     cluster.restart("node3").unwrap();
     assert_eq!(
-        cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired,
+        cluster.get("apple", &via("node3", Level::Quorum)).unwrap().repaired,
         ["node3".into()]
     );
 }
@@ -190,7 +188,7 @@ fn large_skew_affects_no_other_key() {
     write_through_all(&mut cluster, "apple");
     for name in cluster.members() {
         assert!(
-            cluster.put(b"pear", b"1", &via(&name, Level::All)).unwrap().version.time
+            cluster.put("pear", "1", &via(&name, Level::All)).unwrap().version.time
                 <= cluster.now()
         );
     }
@@ -203,16 +201,14 @@ fn large_skew_affects_no_other_key() {
 fn recovered_future_version_blocks_no_write() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
-    cluster
-        .partition(&[vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]], false)
-        .unwrap();
-    cluster.put(b"apple", b"1", &via("node1", Level::One)).unwrap();
+    cluster.partition(&[vec!["node1"], vec!["node2", "node3"]]).unwrap();
+    cluster.put("apple", "1", &via("node1", Level::One)).unwrap();
     cluster.heal(HealScope::All);
     cluster.kill("node1").unwrap();
     cluster.restart("node1").unwrap();
     cluster.repair().unwrap();
     write_through_all(&mut cluster, "apple");
-    let other = cluster.put(b"pear", b"1", &via("node1", Level::All)).unwrap();
+    let other = cluster.put("pear", "1", &via("node1", Level::All)).unwrap();
     assert!(other.version.time <= cluster.now());
     assert_sound(&mut cluster);
 }
@@ -222,7 +218,7 @@ fn clock_far_behind_loses_no_write() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.skew("node1", 0).unwrap();
     for key in (0..10).map(|key| format!("key{key}")) {
-        cluster.put(key.as_bytes(), b"later", &via("node1", Level::Quorum)).unwrap();
+        cluster.put(key.as_bytes(), "later", &via("node1", Level::Quorum)).unwrap();
         assert_eq!(value(&mut cluster, &key).as_deref(), Some("later"));
     }
 }
@@ -234,13 +230,13 @@ fn clear_covers_versions_that_the_leader_has_not_seen() {
         let mut cluster = cluster_of(5, small(1));
         cluster.advance(Duration::SECOND);
         let leader = cluster.inspect().leader().leader.unwrap();
-        let mut keys = (0..100_u8).map(|key| ([key], cluster.locate(&[key]).unwrap().replicas));
+        let mut keys = (0..100_u8).map(|key| ([key], cluster.locate([key]).unwrap().replicas));
         let (key, replicas) = keys.find(|(_, replicas)| !replicas.contains(&leader)).unwrap();
 
         cluster.skew(&replicas[0], ahead).unwrap();
-        cluster.put(&key, b"old", &via(&replicas[0], Level::All)).unwrap();
+        cluster.put(key, "old", &via(&replicas[0], Level::All)).unwrap();
         cluster.clear_data().unwrap();
-        assert_eq!(cluster.get(&key, &at(Level::All)).unwrap().value, None, "{ahead} us ahead");
+        assert_eq!(cluster.get(key, &at(Level::All)).unwrap().value, None, "{ahead} us ahead");
     }
 }
 
@@ -250,8 +246,8 @@ fn clear_needs_every_node() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.skew("node3", HOUR_US).unwrap();
-    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
-    cluster.put(b"ahead", b"1", &via("node3", Level::One)).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]]).unwrap();
+    cluster.put("ahead", "1", &via("node3", Level::One)).unwrap();
     let error = cluster.clear_data().unwrap_err();
     let reason = "needs every node, but node3 does not respond; nothing was changed";
     assert!(error.to_string().ends_with(reason), "{error}");
@@ -268,14 +264,14 @@ fn clear_needs_every_node() {
 fn write_after_a_successful_clear_is_kept() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node2", HOUR_US).unwrap();
-    cluster.put(b"ahead", b"1", &via("node2", Level::One)).unwrap();
+    cluster.put("ahead", "1", &via("node2", Level::One)).unwrap();
     cluster.skew("node2", 0).unwrap();
     clear_unknown_to(&mut cluster, "node3");
     cluster.restart("node3").unwrap();
     cluster.clear_data().unwrap();
 
-    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
-    cluster.put(b"later", b"1", &via("node3", Level::One)).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]]).unwrap();
+    cluster.put("later", "1", &via("node3", Level::One)).unwrap();
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(10));
     assert_eq!(value(&mut cluster, "later").as_deref(), Some("1"));
@@ -298,8 +294,8 @@ fn clear_that_loses_its_leader_is_indeterminate() {
 fn outvoted_put_is_not_acknowledged_below_a_version_from_the_future() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
-    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
-    cluster.put(b"key", b"1", &via("node1", Level::Quorum)).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]]).unwrap();
+    cluster.put("key", "1", &via("node1", Level::Quorum)).unwrap();
     cluster.kill("node1").unwrap();
     cluster.skew("node3", 1_300_000).unwrap();
     let increment = KeyAction::Change(KeyChange::Increment(1));
@@ -309,9 +305,9 @@ fn outvoted_put_is_not_acknowledged_below_a_version_from_the_future() {
     cluster.wait(prepare).unwrap_err();
     cluster.heal(HealScope::All);
 
-    let error = cluster.put(b"key", b"2", &via("node2", Level::Quorum)).unwrap_err();
+    let error = cluster.put("key", "2", &via("node2", Level::Quorum)).unwrap_err();
     assert!(matches!(error, Error::Contended { may_have_written: true }), "{error}");
-    cluster.put(b"key", b"2", &via("node2", Level::Quorum)).unwrap();
+    cluster.put("key", "2", &via("node2", Level::Quorum)).unwrap();
     assert_eq!(value(&mut cluster, "key").as_deref(), Some("2"));
     assert_sound(&mut cluster);
 }

@@ -73,7 +73,7 @@ fn data_survives_clean_reopen() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 20);
-    let first = cluster.put(b"k", b"old", &PLAIN).unwrap();
+    let first = cluster.put("k", "old", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     let closed_at = cluster.now();
     assert_eq!(cluster.close().unwrap(), 3);
@@ -85,10 +85,10 @@ fn data_survives_clean_reopen() {
     assert!(opened.recovered.iter().all(|(_, records)| *records > 20));
     assert!(cluster.now() > closed_at);
     assert_filled(&mut cluster, 20);
-    let second = cluster.put(b"k", b"new", &PLAIN).unwrap();
+    let second = cluster.put("k", "new", &PLAIN).unwrap();
     assert!(second.version > first.version);
     assert!(second.newer.is_none());
-    assert_eq!(cluster.get(b"k", &at(Level::All)).unwrap().value, Some((*b"new").into()));
+    assert_eq!(cluster.get("k", &at(Level::All)).unwrap().value, Some((*b"new").into()));
     assert_sound(&mut cluster);
 }
 
@@ -162,26 +162,14 @@ fn join_is_crash_atomic() {
 
 #[test]
 fn removal_is_crash_atomic() {
-    crash_at_every_event(
-        &small(1),
-        4,
-        |cluster| cluster.start_remove_node("node2", false).unwrap(),
-        4,
-        3,
-    );
+    crash_at_every_event(&small(1), 4, |cluster| cluster.start_remove_node("node2").unwrap(), 4, 3);
 }
 
 #[test]
 fn unreplicated_ring_changes_are_crash_atomic() {
     let config = ClusterConfig { replicas: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);
-    crash_at_every_event(
-        &config,
-        3,
-        |cluster| cluster.start_remove_node("node1", false).unwrap(),
-        3,
-        2,
-    );
+    crash_at_every_event(&config, 3, |cluster| cluster.start_remove_node("node1").unwrap(), 3, 2);
 }
 
 #[test]
@@ -209,7 +197,7 @@ fn clear_survives_crash() {
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 10);
     cluster.clear_data().unwrap();
-    cluster.put(b"after", b"1", &PLAIN).unwrap();
+    cluster.put("after", "1", &PLAIN).unwrap();
     drop(cluster);
     let (mut cluster, _) = reopen(&config, &disk);
     assert_eq!(cluster.inspect().keys(None).unwrap(), [b"after".to_vec()]);
@@ -253,7 +241,7 @@ fn leaver_is_kept_until_removal_is_logged() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(4, config.clone(), on(&disk));
     fill(&mut cluster, 40);
-    cluster.start_remove_node("node4", false).unwrap();
+    cluster.start_remove_node("node4").unwrap();
     let mut cluster = crash_without_survivors(&config, &disk, cluster, None);
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
@@ -370,7 +358,7 @@ fn restart_detects_missing_log() {
                     "KV-E102",
                     "nothing was begun"
                 );
-                cluster.remove_node("node3", true).unwrap();
+                cluster.force_remove_node("node3").unwrap();
                 cluster.add_node("node4", 1.0).unwrap();
             }
             Ok(report) => {
@@ -433,12 +421,12 @@ fn only_voter_stays_without_successor() {
         cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, Backing::Memory);
     fill(&mut cluster, 3);
     cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
-    cluster.start_remove_node("node1", false).unwrap();
+    cluster.start_remove_node("node1").unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::from_secs(20));
     assert_eq!(cluster.members(), ["node1", "node2"]);
     // Now node2 is restored, and can take over.
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert_filled(&mut cluster, 3);
     assert_sound(&mut cluster);
 }
@@ -468,7 +456,7 @@ fn majority_vote_loss_requires_forced_removal() {
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
     }
-    cluster.remove_nodes(&["node1", "node2"], true).unwrap();
+    cluster.force_remove_nodes(&["node1", "node2"]).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     assert_eq!(voters(&cluster), ["node3"]);
     assert_sound(&mut cluster);
@@ -511,7 +499,7 @@ fn sole_voter_loss_requires_forced_removal() {
     cluster.restart("node1").unwrap();
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().code(), "KV-E204");
     cluster.kill("node1").unwrap();
-    cluster.remove_node("node1", true).unwrap();
+    cluster.force_remove_node("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
     assert_filled(&mut cluster, 30);
     assert_sound(&mut cluster);
@@ -523,7 +511,7 @@ fn last_node_regains_vote_after_restart() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
-    cluster.start_remove_node("node1", false).unwrap();
+    cluster.start_remove_node("node1").unwrap();
 
     // Any earlier, the removal would abort.
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
@@ -573,7 +561,7 @@ fn directory_keeps_its_settings() {
     assert_eq!((cluster.config().replicas, cluster.config().vnodes), (2, 8));
     assert_filled(&mut cluster, 20);
 
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert!(!path.join("node1").exists());
     assert_sound(&mut cluster);
     assert_eq!(cluster.close().unwrap(), 2);
@@ -633,7 +621,7 @@ fn data_on_full_disks_still_counts() {
     // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
-    assert!(cluster.put(b"new", b"1", &PLAIN).is_err());
+    assert!(cluster.put("new", "1", &PLAIN).is_err());
 
     cluster.advance(Duration::SECOND);
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::ReadOnly));
@@ -706,7 +694,7 @@ mod long {
         let disk = MemoryDisk::new();
         let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
         let mut cluster = cluster_on(4, config.clone(), on(&disk));
-        cluster.start_remove_node("node2", false).unwrap();
+        cluster.start_remove_node("node2").unwrap();
 
         let (mut tried, mut before) = (0, disk.dump());
         while cluster.inspect().ring_change().is_some() {

@@ -21,7 +21,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
             cluster.inspect().stats();
             cluster.inspect().keys(None).unwrap();
             cluster.inspect().keys(Some("node1")).unwrap();
-            cluster.locate(b"x").unwrap();
+            cluster.locate("x").unwrap();
             cluster.inspect().last_events(10, None, None).unwrap();
             cluster.session().sync_host().unwrap();
         }
@@ -35,7 +35,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     cluster.kill("node2").unwrap();
     clients.run_answers(&mut cluster, 30);
     cluster.restart("node2").unwrap();
-    cluster.remove_node("node3", false).unwrap();
+    cluster.remove_node("node3").unwrap();
     looking(&mut cluster);
     clients.finish(&mut cluster);
     cluster.advance(Duration::SECOND);

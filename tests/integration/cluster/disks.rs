@@ -33,7 +33,7 @@ fn full_disk_is_read_only_until_restart() {
     // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
-    let error = cluster.put(b"new", b"1", &PLAIN).unwrap_err();
+    let error = cluster.put("new", "1", &PLAIN).unwrap_err();
     let text = error.to_string();
     assert!(text.starts_with("KV-E120 "), "{text}");
     assert!(!text.contains("timed out"), "{text}");
@@ -58,13 +58,13 @@ fn full_disk_is_read_only_until_restart() {
     assert_filled(&mut cluster, 10);
 
     disk.set_room(None);
-    assert!(cluster.put(b"new", b"2", &PLAIN).is_err(), "a later success proves nothing");
+    assert!(cluster.put("new", "2", &PLAIN).is_err(), "a later success proves nothing");
 
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
         cluster.restart(node).unwrap();
     }
-    cluster.put(b"new", b"3", &PLAIN).unwrap();
+    cluster.put("new", "3", &PLAIN).unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
@@ -76,7 +76,7 @@ fn periodic_sync_reaches_host_disk() {
     let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(disk.clone())));
     // The first election syncs too, so it must be over.
     cluster.advance(Duration::from_millis(200));
-    cluster.put(b"apple", b"red", &PLAIN).unwrap();
+    cluster.put("apple", "red", &PLAIN).unwrap();
     let is_durable = || {
         let wal = &disk.after_power_loss().dump()["node1/00000000000000000001.wal"];
         wal.windows(5).any(|bytes| bytes == b"apple")
@@ -117,7 +117,7 @@ fn failed_sync_stops_node() {
         cluster.kill(&node.id).unwrap();
         cluster.restart(&node.id).unwrap();
     }
-    cluster.put(b"new", b"1", &at(Level::All)).unwrap();
+    cluster.put("new", "1", &at(Level::All)).unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
@@ -167,7 +167,7 @@ fn undeletable_node_files_are_reported() {
     let told = |notes: &[String]| {
         notes.iter().filter(|note| note.contains("node2 has left, but its files")).count()
     };
-    let report = cluster.remove_node("node2", false).unwrap();
+    let report = cluster.remove_node("node2").unwrap();
     assert_eq!(told(&report.notes), 1, "{:?}", report.notes);
 
     cluster.close().unwrap();
@@ -205,12 +205,12 @@ fn new_node_moves_old_directory_aside() {
 fn restart_recovers_failed_log() {
     let mut cluster = cluster_of(3, small(1));
     cluster.set_disk("node2", Some(DiskFault::Full)).unwrap();
-    let _ = cluster.put(b"key", b"value", &at(Level::All));
+    let _ = cluster.put("key", "value", &at(Level::All));
     cluster.set_disk("node2", None).unwrap();
-    assert!(cluster.put(b"key", b"value", &at(Level::All)).is_err(), "it only reads until then");
+    assert!(cluster.put("key", "value", &at(Level::All)).is_err(), "it only reads until then");
     cluster.restart("node2").unwrap();
     cluster.advance(Duration::SECOND);
-    cluster.put(b"key", b"value", &at(Level::All)).unwrap();
+    cluster.put("key", "value", &at(Level::All)).unwrap();
     assert!(matches!(cluster.restart("node2"), Err(Error::NodeUp { .. })));
     assert_eq!(cluster.check().violations, []);
 }
@@ -248,7 +248,7 @@ fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
         "{:?}",
         opened.notes
     );
-    cluster.put(b"new", b"2", &at(Level::All)).unwrap();
+    cluster.put("new", "2", &at(Level::All)).unwrap();
     assert_filled(&mut cluster, keys);
     assert_sound(&mut cluster);
 }
@@ -275,10 +275,10 @@ fn full_disk_opens_read_only() {
         {
             only_read += 1;
             let refused = [
-                cluster.put(b"new", b"1", &PLAIN).unwrap_err(),
-                cluster.delete(b"key1", &PLAIN).unwrap_err(),
+                cluster.put("new", "1", &PLAIN).unwrap_err(),
+                cluster.delete("key1", &PLAIN).unwrap_err(),
                 cluster.add_node("node4", 1.0).unwrap_err(),
-                cluster.remove_node("node3", false).unwrap_err(),
+                cluster.remove_node("node3").unwrap_err(),
                 cluster.clear_data().unwrap_err(),
             ];
             for error in refused {
@@ -322,7 +322,7 @@ fn full_disk_opens_during_ring_change() {
 
         let (mut cluster, _) = open_with_room(&image, 0);
         for key in 0..10 {
-            match cluster.get(format!("key{key}").as_bytes(), &PLAIN) {
+            match cluster.get(format!("key{key}"), &PLAIN) {
                 Ok(read) => assert_eq!(read.value, Some(format!("value{key}").into_bytes().into())),
                 Err(error) => {
                     assert!(error.to_string().contains("KV-E120"), "after {steps} steps: {error}")
@@ -350,7 +350,7 @@ fn restore_drops_deleted_values() {
         };
 
         for key in ["apple", "pear", "plum"] {
-            cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
+            cluster.put(key.as_bytes(), "ripe", &PLAIN).unwrap();
         }
         delete_and_purge(&mut cluster, b"pear");
         cluster.rig().back_up("node2").unwrap();
@@ -360,11 +360,11 @@ fn restore_drops_deleted_values() {
         cluster.restart("node2").unwrap();
         cluster.advance(Duration::SECOND);
         for donor in cluster.members().iter().filter(|node| *node != "node2") {
-            cluster.remove_node(donor, false).unwrap();
+            cluster.remove_node(donor).unwrap();
         }
 
-        assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None, "{nodes} nodes");
-        assert_eq!(cluster.get(b"plum", &PLAIN).unwrap().value.as_deref(), Some(&b"ripe"[..]));
+        assert_eq!(cluster.get("apple", &PLAIN).unwrap().value, None, "{nodes} nodes");
+        assert_eq!(cluster.get("plum", &PLAIN).unwrap().value.as_deref(), Some(&b"ripe"[..]));
     }
 }
 
@@ -390,8 +390,8 @@ fn damage_to_merged_log_deletes_no_key() {
         let old = b"old value ".repeat(300);
 
         let mut cluster = open();
-        cluster.put(b"apple", &old, &at(Level::All)).unwrap();
-        cluster.delete(b"pear", &at(Level::All)).unwrap();
+        cluster.put("apple", &old, &at(Level::All)).unwrap();
+        cluster.delete("pear", &at(Level::All)).unwrap();
         cluster.advance(Duration::SECOND);
         cluster.repair().unwrap();
         // These segments have no garbage, so they keep the floor apart from the damage.
@@ -400,9 +400,9 @@ fn damage_to_merged_log_deletes_no_key() {
         for node in cluster.members().iter().filter(|node| *node != "node2") {
             cluster.kill(node).unwrap();
         }
-        cluster.put(b"apple", b"new value", &at(Level::One)).unwrap();
+        cluster.put("apple", "new value", &at(Level::One)).unwrap();
         for number in 0..100 {
-            cluster.put(format!("later{number}").as_bytes(), b"value", &at(Level::One)).unwrap();
+            cluster.put(format!("later{number}"), "value", &at(Level::One)).unwrap();
         }
         cluster.advance(Duration::from_secs(5));
         drop(cluster);
@@ -415,7 +415,7 @@ fn damage_to_merged_log_deletes_no_key() {
         let mut cluster = open();
         cluster.repair().unwrap();
         assert!(
-            cluster.get(b"apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old),
+            cluster.get("apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old),
             "{nodes} nodes"
         );
         assert_sound(&mut cluster);
@@ -430,8 +430,8 @@ fn restore_after_power_loss_drops_deleted_values() {
     let disk = MemoryDisk::new();
     let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
     let mut cluster = open();
-    cluster.put(b"apple", b"ripe", &PLAIN).unwrap();
-    cluster.delete(b"apple", &PLAIN).unwrap();
+    cluster.put("apple", "ripe", &PLAIN).unwrap();
+    cluster.delete("apple", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.repair().unwrap();
     cluster.cut_power("node2").unwrap();
@@ -439,8 +439,8 @@ fn restore_after_power_loss_drops_deleted_values() {
 
     flip_bit_in(&disk, "node1/", b"apple");
     let mut cluster = open();
-    cluster.remove_node("node2", false).unwrap();
-    assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None);
+    cluster.remove_node("node2").unwrap();
+    assert_eq!(cluster.get("apple", &PLAIN).unwrap().value, None);
 }
 
 /// Without the floor, node1 would acknowledge a put that the next repair drops.
@@ -448,7 +448,7 @@ fn restore_after_power_loss_drops_deleted_values() {
 fn wiped_node_gets_floors_despite_power_losses() {
     let mut cluster = cluster_of(3, ClusterConfig { recover_prefix: true, ..small(1) });
     cluster.advance(Duration::from_secs(10));
-    let deleted = cluster.delete(b"apple", &at(Level::All)).unwrap().version;
+    let deleted = cluster.delete("apple", &at(Level::All)).unwrap().version;
     cluster.advance(Duration::SECOND);
     cluster.repair().unwrap();
 
@@ -465,7 +465,7 @@ fn wiped_node_gets_floors_despite_power_losses() {
         cluster.kill(node).unwrap();
     }
     cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
-    assert!(cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version > deleted);
+    assert!(cluster.put("apple", "ripe", &at(Level::One)).unwrap().version > deleted);
 }
 
 /// node1 is restored first, from a replica that is recovering too. It has to take the promises of
@@ -479,11 +479,11 @@ fn restore_without_sound_replica_keeps_promises() {
             || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
         let mut cluster = open();
         cluster.advance(Duration::from_secs(10));
-        let deleted = cluster.delete(b"apple", &PLAIN).unwrap().version;
+        let deleted = cluster.delete("apple", &PLAIN).unwrap().version;
         cluster.advance(Duration::SECOND);
         cluster.repair().unwrap();
         for key in ["pear", "plum"] {
-            cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
+            cluster.put(key.as_bytes(), "ripe", &PLAIN).unwrap();
             cluster.advance(Duration::SECOND);
         }
         cluster.cut_power("node2").unwrap();
@@ -497,7 +497,7 @@ fn restore_without_sound_replica_keeps_promises() {
         cluster.advance(Duration::from_secs(3));
         cluster.kill("node2").unwrap();
         cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
-        let written = cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version;
+        let written = cluster.put("apple", "ripe", &at(Level::One)).unwrap().version;
         assert!(written > deleted, "node2 is damaged: {is_damaged}");
     }
 }
@@ -517,13 +517,13 @@ fn backup_from_before_ring_change_is_rebuilt() {
     for seed in 0..20 {
         let config = ClusterConfig { nodes: 1, ..small(seed) };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.put(b"apple", b"old", &PLAIN).unwrap();
+        cluster.put("apple", "old", &PLAIN).unwrap();
         cluster.advance(Duration::SECOND);
         cluster.rig().back_up("node1").unwrap();
         for node in ["node2", "node3"] {
             cluster.add_node(node, 1.0).unwrap();
         }
-        cluster.put(b"apple", b"new", &PLAIN).unwrap();
+        cluster.put("apple", "new", &PLAIN).unwrap();
         cluster.advance(Duration::SECOND);
 
         cluster.rig().damage_disk("node1", DiskCorruption::Backup).unwrap();
@@ -532,7 +532,7 @@ fn backup_from_before_ring_change_is_rebuilt() {
         cluster.kill("node2").unwrap();
         let via_founder = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
         assert_eq!(
-            cluster.get(b"apple", &via_founder).unwrap().value.as_deref(),
+            cluster.get("apple", &via_founder).unwrap().value.as_deref(),
             Some(&b"new"[..]),
             "seed {seed}"
         );
@@ -546,7 +546,7 @@ fn failing_disk_keeps_no_other_log_from_its_last_sync() {
         ClusterConfig { nodes: 3, sync: kvsim::SyncPolicy::Never, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.advance(Duration::SECOND);
-    cluster.put(b"apple", b"red", &PLAIN).unwrap();
+    cluster.put("apple", "red", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
     cluster.rig().seal_logs().unwrap_err();
@@ -559,7 +559,7 @@ fn removal_keeps_a_foreign_file() {
     let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Disk(disk.clone())).unwrap();
     disk.create("node3/mine.txt").unwrap();
-    let report = cluster.remove_node("node3", false).unwrap();
+    let report = cluster.remove_node("node3").unwrap();
     assert!(report.notes.iter().any(|note| note.contains("_ASIDE.node3.1")), "{report:?}");
     assert!(disk.open("_ASIDE.node3.1/mine.txt").is_ok());
 }

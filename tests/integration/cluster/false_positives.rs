@@ -76,16 +76,14 @@ fn new_owner_may_drop_overwritten_put() {
             via: Some(node(1)),
             ..RequestOptions::default()
         };
-        (1..9).for_each(|key| {
-            drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap())
-        });
+        (1..9).for_each(|key| drop(cluster.put(format!("dall{key}"), "other", &all).unwrap()));
 
         cluster.rig().set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
-        let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
+        let (start, late) = (cluster.now(), cluster.start_put("dall0", "old", &all).unwrap());
         cluster.advance(Duration::from_millis(2));
-        cluster.delete(b"dall0", &all).unwrap();
+        cluster.delete("dall0", &all).unwrap();
         cluster.repair().unwrap();
-        cluster.put(b"dall0", b"new", &all).unwrap();
+        cluster.put("dall0", "new", &all).unwrap();
 
         // The put is sent again after 50 ms.
         cluster.advance_part(start + Duration::from_micros(40_000 + 500 * moment));
@@ -102,7 +100,7 @@ fn new_owner_may_drop_overwritten_put() {
         let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
         [1, 2].into_iter().for_each(|other| cluster.kill(&node(other)).unwrap());
         assert_eq!(
-            cluster.get(b"dall0", &joiner_alone).unwrap().value.as_deref(),
+            cluster.get("dall0", &joiner_alone).unwrap().value.as_deref(),
             Some(&b"new"[..])
         );
     }
@@ -240,13 +238,13 @@ fn owner_may_have_purged_unacknowledged_put() {
             ttl: Some(Duration::SECOND.into()),
             cache: CacheMode::Fill,
         };
-        assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());
+        assert!(cluster.put("dall1", "value", &options).unwrap_err().is_indeterminate());
 
         cluster.kill("node1").unwrap();
         cluster.rig().skew_all(0);
         cluster.restart("node1").unwrap();
         cluster.advance(Duration::from_millis(300));
-        cluster.remove_node("node2", true).unwrap();
+        cluster.force_remove_node("node2").unwrap();
         cluster.advance(Duration::from_millis(wait_ms));
         cluster.repair().unwrap();
         cluster.add_node("last", 1.0).unwrap();

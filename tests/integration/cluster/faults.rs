@@ -44,12 +44,12 @@ fn only_majority_side_serves_quorum() {
     assert!(report.is_on);
     assert!(report.bystanders.is_empty());
 
-    cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
-    let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
+    cluster.put("key1", "new", &via("node2", Level::Quorum)).unwrap();
+    let refused = text(cluster.put("key1", "lost", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
     assert!(refused.contains("(node2 and node3 are unreachable from node1)"), "{refused}");
 
-    let stale = cluster.get(b"key1", &via("node1", Level::One)).unwrap();
+    let stale = cluster.get("key1", &via("node1", Level::One)).unwrap();
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
 
     let healed = cluster.heal_faults(HealScope::Network);
@@ -61,7 +61,7 @@ fn only_majority_side_serves_quorum() {
 
     cluster.repair().unwrap();
     let reads = ["node1", "node2", "node3"]
-        .map(|node| cluster.get(b"key1", &via(node, Level::One)).unwrap().value);
+        .map(|node| cluster.get("key1", &via(node, Level::One)).unwrap().value);
     assert!(reads.iter().all(|value| *value == reads[0]), "after the repair all say the same");
     assert_sound(&mut cluster);
 }
@@ -73,15 +73,15 @@ fn coordinator_fails_fast_without_quorum() {
     let gossip = MembershipOptions::default();
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
-    cluster.partition(&sides("node1 | node2 node3"), false).unwrap();
+    cluster.partition(&sides("node1 | node2 node3")).unwrap();
     cluster.advance(gossip.detection_bound(3));
     let (now, sent) = (cluster.now(), cluster.inspect().metrics().messages.sent);
     let usual = via("node1", Level::Quorum);
 
     let refused = [
-        text(cluster.put(b"key1", b"lost", &usual)),
-        text(cluster.get(b"key1", &usual)),
-        text(cluster.delete(b"key1", &usual)),
+        text(cluster.put("key1", "lost", &usual)),
+        text(cluster.get("key1", &usual)),
+        text(cluster.delete("key1", &usual)),
     ];
     for told in refused {
         assert!(
@@ -98,19 +98,19 @@ fn coordinator_fails_fast_without_quorum() {
     );
     assert_eq!(cluster.inspect().stats().operations.failed, 3);
 
-    cluster.get(b"key1", &via("node1", Level::One)).unwrap();
-    cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
+    cluster.get("key1", &via("node1", Level::One)).unwrap();
+    cluster.put("key1", "new", &via("node2", Level::Quorum)).unwrap();
     cluster.heal(HealScope::Network);
-    let told = text(cluster.put(b"key1", b"early", &usual));
+    let told = text(cluster.put("key1", "early", &usual));
     assert!(
         told.contains("(node2 and node3 are marked as dead by node1)"),
         "it has not heard them again: {told}"
     );
 
     cluster.advance(gossip.healing_bound(3));
-    assert_eq!(cluster.get(b"key1", &usual).unwrap().value.as_deref(), Some(&b"new"[..]));
+    assert_eq!(cluster.get("key1", &usual).unwrap().value.as_deref(), Some(&b"new"[..]));
 
-    cluster.put(b"key1", b"newer", &usual).unwrap();
+    cluster.put("key1", "newer", &usual).unwrap();
     assert_sound(&mut cluster);
 }
 
@@ -125,7 +125,7 @@ fn suspects_still_receive_requests() {
         cluster.inspect().last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len()
     };
     assert_eq!((told(&cluster, "suspect"), told(&cluster, "dead")), (2, 0));
-    let refused = text(cluster.put(b"k", b"v", &via("node1", Level::Quorum)));
+    let refused = text(cluster.put("k", "v", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
 }
 
@@ -137,10 +137,10 @@ fn unlisted_node_reaches_both_sides() {
         .unwrap();
     assert_eq!(report.bystanders, ["node2"]);
     for node in ["node1", "node2", "node3"] {
-        cluster.put(b"apple", node.as_bytes(), &via(node, Level::Quorum)).unwrap();
+        cluster.put("apple", node.as_bytes(), &via(node, Level::Quorum)).unwrap();
     }
-    cluster.put(b"apple", b"all", &via("node2", Level::All)).unwrap();
-    let missing = text(cluster.put(b"apple", b"x", &via("node1", Level::All)));
+    cluster.put("apple", "all", &via("node2", Level::All)).unwrap();
+    let missing = text(cluster.put("apple", "x", &via("node1", Level::All)));
     assert!(missing.contains("(node3 is unreachable from node1)"), "{missing}");
     assert_sound(&mut cluster);
 }
@@ -148,14 +148,14 @@ fn unlisted_node_reaches_both_sides() {
 #[test]
 fn one_way_partition_drops_one_direction() {
     let mut cluster = cluster_of(2, ClusterConfig { replicas: 2, ..small(1) });
-    cluster.partition(&sides("node1 | node2"), true).unwrap();
+    cluster.partition_one_way(&["node1"], &["node2"]).unwrap();
 
     // The request is lost on its way there; the other way its answer is.
-    assert!(cluster.put(b"apple", b"1", &via("node1", Level::All)).is_err());
-    assert!(cluster.get(b"apple", &via("node2", Level::One)).unwrap().value.is_none());
-    assert!(cluster.put(b"apple", b"2", &via("node2", Level::All)).is_err());
+    assert!(cluster.put("apple", "1", &via("node1", Level::All)).is_err());
+    assert!(cluster.get("apple", &via("node2", Level::One)).unwrap().value.is_none());
+    assert!(cluster.put("apple", "2", &via("node2", Level::All)).is_err());
     assert_eq!(
-        cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(),
+        cluster.get("apple", &via("node1", Level::One)).unwrap().value.as_deref(),
         Some(&b"2"[..])
     );
 
@@ -173,8 +173,8 @@ fn one_way_partition_drops_one_direction() {
 fn partition_drops_in_flight_messages() {
     let mut cluster = cluster_of(3, small(1));
     let before = cluster.inspect().metrics().messages.dropped;
-    let id = cluster.start_put(b"apple", b"1", &via("node1", Level::All)).unwrap();
-    cluster.partition(&sides("node1 | node2 | node3"), false).unwrap();
+    let id = cluster.start_put("apple", "1", &via("node1", Level::All)).unwrap();
+    cluster.partition(&sides("node1 | node2 | node3")).unwrap();
     cluster.advance(Duration::from_millis(20));
     assert_eq!(cluster.inspect().metrics().messages.dropped - before, 2);
     cluster.heal(HealScope::All);
@@ -186,8 +186,8 @@ fn partition_drops_in_flight_messages() {
 #[test]
 fn faults_reject_invalid_nodes() {
     let mut cluster = cluster_of(2, small(1));
-    assert_eq!(cluster.partition(&sides("node1 | node1"), false).unwrap_err().code(), "KV-E401");
-    assert_eq!(cluster.partition(&sides("node1 | node9"), false).unwrap_err().code(), "KV-E133");
+    assert_eq!(cluster.partition(&sides("node1 | node1")).unwrap_err().code(), "KV-E401");
+    assert_eq!(cluster.partition(&sides("node1 | node9")).unwrap_err().code(), "KV-E133");
     assert!(cluster.inspect().faults().is_empty());
     for error in
         [cluster.pause("x"), cluster.resume("x"), cluster.slow("x", 2.0), cluster.skew("x", 5)]
@@ -216,7 +216,7 @@ fn requests_tolerate_drops_and_duplicates() {
 
     for key in 0..100 {
         let key = format!("key{key}");
-        cluster.put(key.as_bytes(), b"1", &at(Level::All)).unwrap();
+        cluster.put(key.as_bytes(), "1", &at(Level::All)).unwrap();
         assert_eq!(cluster.get(key.as_bytes(), &at(Level::All)).unwrap().acks.len(), 3);
     }
 
@@ -225,14 +225,14 @@ fn requests_tolerate_drops_and_duplicates() {
     assert!(counts.duplicated > 100, "{counts:?}");
 
     cluster.add_node("node4", 1.0).unwrap();
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert_sound(&mut cluster);
     assert_eq!(cluster.heal_faults(HealScope::Network).ended.len(), 2);
 
     // Until all have heard that node1 is out some still gossip to it.
     cluster.advance(Duration::from_secs(5));
     let dropped = cluster.inspect().metrics().messages.dropped;
-    cluster.put(b"apple", b"1", &at(Level::All)).unwrap();
+    cluster.put("apple", "1", &at(Level::All)).unwrap();
     assert_eq!(cluster.inspect().metrics().messages.dropped, dropped);
     assert_sound(&mut cluster);
 }
@@ -241,7 +241,7 @@ fn requests_tolerate_drops_and_duplicates() {
 fn latency_faults_apply_until_healed() {
     let mut cluster = cluster_of(3, small(1));
     let took = |cluster: &mut Cluster| {
-        cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.as_micros()
+        cluster.put("apple", "1", &at(Level::All)).unwrap().took.as_micros()
     };
     cluster.inject(Fault::Latency(Latency::parse("const:5").unwrap())).unwrap();
     assert!((10_000..11_000).contains(&took(&mut cluster)));
@@ -252,7 +252,7 @@ fn latency_faults_apply_until_healed() {
     cluster.slow("node2", 20.0).unwrap();
     assert!((12_000..60_000).contains(&took(&mut cluster)), "there and back takes 0.6 ms at least");
     assert!(
-        cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000
+        cluster.put("apple", "1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000
     );
 
     cluster.heal(HealScope::Network);
@@ -275,8 +275,8 @@ fn resumed_replica_processes_queued_messages() {
     assert_eq!(cluster.pause("node3").unwrap_err().code(), "KV-E136");
     assert_eq!(text(cluster.restart("node3").map(|_| ())).get(..7), Some("KV-E136"));
 
-    cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
-    let missing = text(cluster.put(b"apple", b"2", &via("node1", Level::All)));
+    cluster.put("apple", "1", &via("node1", Level::Quorum)).unwrap();
+    let missing = text(cluster.put("apple", "2", &via("node1", Level::All)));
     assert!(missing.contains("(node3 is paused)"), "{missing}");
     assert_eq!(cluster.inspect().nodes()[2].state, NodeState::Paused);
     assert_eq!(cluster.inspect().keys(Some("node3")).unwrap().len(), 0);
@@ -297,23 +297,23 @@ fn resumed_replica_processes_queued_messages() {
 #[test]
 fn requests_to_paused_coordinator_time_out() {
     let mut cluster = cluster_of(3, small(1));
-    let early = cluster.start_put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
+    let early = cluster.start_put("apple", "1", &via("node1", Level::Quorum)).unwrap();
     cluster.pause("node1").unwrap();
     let asked = cluster.now();
 
-    let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
+    let late = text(cluster.put("apple", "2", &via("node1", Level::Quorum)));
     assert!(late.starts_with("KV-E202 "), "{late}");
     assert!(late.contains("(node1 was paused while coordinating the request)"), "{late}");
     assert_eq!(cluster.now().since(asked), Duration::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
 
-    let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();
+    let waiting = cluster.start_put("pear", "3", &via("node1", Level::Quorum)).unwrap();
     cluster.resume("node1").unwrap();
     cluster.advance(Duration::SECOND);
     cluster.take_answer(waiting).unwrap().unwrap();
     assert_eq!(cluster.inspect().stats().operations.in_flight, 0);
     assert_ne!(
-        cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
+        cluster.get("apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"2"[..]),
         "nobody waited for it"
     );
@@ -324,12 +324,12 @@ fn requests_to_paused_coordinator_time_out() {
 fn kill_ends_pause() {
     let mut cluster = cluster_of(3, small(1));
     cluster.pause("node2").unwrap();
-    cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
+    cluster.put("apple", "1", &via("node1", Level::Quorum)).unwrap();
     cluster.kill("node2").unwrap();
     assert_sound(&mut cluster);
     assert!(cluster.inspect().faults().is_empty());
     cluster.restart("node2").unwrap();
-    cluster.put(b"apple", b"2", &at(Level::All)).unwrap();
+    cluster.put("apple", "2", &at(Level::All)).unwrap();
     assert_sound(&mut cluster);
 }
 
@@ -341,17 +341,13 @@ fn paused_node_queue_is_bounded() {
     // A coordinator limits its requests in flight, so it takes several rounds to fill the queue.
     for _ in 0..3 {
         for key in 0..3_000 {
-            cluster
-                .start_put(format!("{key}").as_bytes(), b"0", &via("node1", Level::Quorum))
-                .unwrap();
+            cluster.start_put(format!("{key}"), "0", &via("node1", Level::Quorum)).unwrap();
         }
         cluster.advance(Duration::from_millis(20));
     }
 
     let started: Vec<_> = (0..3_000)
-        .map(|key| {
-            cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap()
-        })
+        .map(|key| cluster.start_put(format!("{key}"), "1", &via("node1", Level::All)).unwrap())
         .collect();
     cluster.advance(Duration::from_millis(400));
     assert_sound(&mut cluster);
@@ -395,16 +391,16 @@ fn write_supersedes_coordinators_version() {
     cluster.watch(true);
     cluster.skew("node1", -200_000).unwrap();
     cluster.skew("node2", 350_000).unwrap();
-    let report = cluster.put(b"a", b"1", &via("node2", Level::One)).unwrap();
+    let report = cluster.put("a", "1", &via("node2", Level::One)).unwrap();
 
     cluster.repair().unwrap();
     assert_eq!(cluster.inspect().keys(Some("node1")).unwrap().len(), 1, "550 ms ahead of it");
 
     cluster.advance(Duration::from_millis(100));
-    let above = cluster.put(b"a", b"2", &via("node1", Level::Quorum)).unwrap();
+    let above = cluster.put("a", "2", &via("node1", Level::Quorum)).unwrap();
     assert!(above.version > report.version, "{:?} after {:?}", above.version, report.version);
     assert_eq!(
-        cluster.get(b"a", &via("node3", Level::All)).unwrap().value.as_deref(),
+        cluster.get("a", &via("node3", Level::All)).unwrap().value.as_deref(),
         Some(&b"2"[..])
     );
     assert_sound(&mut cluster);
@@ -415,19 +411,19 @@ fn write_lost_to_skew_is_counted() {
     let mut cluster = cluster_of(5, small(1));
     let (replica, stranger) = replica_and_stranger(&cluster, b"apple");
     cluster.skew(&replica, 400_000).unwrap();
-    cluster.put(b"apple", b"first", &via(&replica, Level::All)).unwrap();
+    cluster.put("apple", "first", &via(&replica, Level::All)).unwrap();
 
-    let hidden = cluster.put(b"apple", b"second", &via(&stranger, Level::Quorum)).unwrap();
+    let hidden = cluster.put("apple", "second", &via(&stranger, Level::Quorum)).unwrap();
     assert!(hidden.newer.is_some());
     assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
     assert_eq!(
-        cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
+        cluster.get("apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"first"[..])
     );
     assert_eq!(cluster.check().anomalies.lost_writes, 1);
 
     cluster.heal(HealScope::All);
-    cluster.put(b"apple", b"third", &via(&replica, Level::All)).unwrap();
+    cluster.put("apple", "third", &via(&replica, Level::All)).unwrap();
     assert_eq!(cluster.inspect().metrics().anomalies.lost_to_skew, 1);
     assert_sound(&mut cluster);
 }
@@ -437,7 +433,7 @@ fn disk_faults_need_heal_and_restart() {
     let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Always, ..small(1) });
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
-    let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
+    let refused = text(cluster.put("apple", "1", &via("node3", Level::Quorum)));
     assert!(refused.contains("node1 is out of disk space"), "{refused}");
     assert!(refused.contains("node2 had a disk failure"), "{refused}");
 
@@ -455,7 +451,7 @@ fn disk_faults_need_heal_and_restart() {
         cluster.kill(node).unwrap();
         cluster.restart(node).unwrap();
     }
-    cluster.put(b"apple", b"2", &at(Level::All)).unwrap();
+    cluster.put("apple", "2", &at(Level::All)).unwrap();
 
     // A sync that failed and was mended counts again.
     for node in ["node1", "node2", "node3"] {
@@ -464,7 +460,7 @@ fn disk_faults_need_heal_and_restart() {
     for node in ["node1", "node2", "node3"] {
         cluster.restart(node).unwrap();
     }
-    assert_eq!(cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(), Some(&b"2"[..]));
+    assert_eq!(cluster.get("apple", &at(Level::All)).unwrap().value.as_deref(), Some(&b"2"[..]));
     assert_sound(&mut cluster);
 }
 
@@ -483,10 +479,10 @@ fn disk_fault_survives_power_loss() {
 fn newest_write_wins_and_conflict_is_reported() {
     let mut cluster = cluster_of(3, small(1));
     let sides = [vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]];
-    cluster.put(b"apple", b"first", &at(Level::All)).unwrap();
-    cluster.partition(&sides, false).unwrap();
-    cluster.put(b"apple", b"left", &via("node1", Level::One)).unwrap();
-    cluster.put(b"apple", b"right", &via("node2", Level::One)).unwrap();
+    cluster.put("apple", "first", &at(Level::All)).unwrap();
+    cluster.partition(&sides).unwrap();
+    cluster.put("apple", "left", &via("node1", Level::One)).unwrap();
+    cluster.put("apple", "right", &via("node2", Level::One)).unwrap();
 
     let conflicts = cluster.inspect().metrics().conflicts;
     let [conflict] = &conflicts[..] else { panic!("{conflicts:?}") };
@@ -496,13 +492,13 @@ fn newest_write_wins_and_conflict_is_reported() {
     cluster.heal(HealScope::All);
     cluster.repair().unwrap();
     assert_eq!(
-        cluster.get(b"apple", &at(Level::All)).unwrap().value.as_deref(),
+        cluster.get("apple", &at(Level::All)).unwrap().value.as_deref(),
         Some(&b"right"[..])
     );
 
     // By now every replica has what any of them overwrites.
     for (number, node) in ["node1", "node2", "node3"].into_iter().enumerate() {
-        cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();
+        cluster.put("apple", number.to_string(), &via(node, Level::One)).unwrap();
         cluster.advance(Duration::SECOND);
     }
     let anomalies = cluster.check().anomalies;

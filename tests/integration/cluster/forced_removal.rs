@@ -33,19 +33,19 @@ fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
 fn forced_removal_completes_despite_restart() {
     let mut cluster = cluster_of(4, with_replicas(3, 5));
     fill(&mut cluster, 10);
-    let (one, alone) = (Some(Level::One), cluster.locate(b"alone").unwrap().replicas[0].clone());
+    let (one, alone) = (Some(Level::One), cluster.locate("alone").unwrap().replicas[0].clone());
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != alone).collect();
-    cluster.partition(&[vec![alone.clone()], others], false).unwrap();
+    cluster.partition(&[vec![alone.clone()], others]).unwrap();
     cluster
         .put(
-            b"alone",
-            b"1",
+            "alone",
+            "1",
             &RequestOptions { level: one, via: Some(alone.clone()), ..RequestOptions::default() },
         )
         .unwrap();
     cluster.heal(HealScope::Network);
     cluster.kill(&alone).unwrap();
-    cluster.start_remove_node(&alone, true).unwrap();
+    cluster.start_force_remove_node(&alone).unwrap();
     cluster.restart(&alone).unwrap();
     cluster.advance(Duration::from_secs(20));
 
@@ -92,7 +92,7 @@ fn replaced_voter_is_not_started_again() {
     }
     assert_eq!(cluster.heal_faults(HealScope::All).notes, [""; 0]);
 
-    cluster.remove_node("node1", true).unwrap();
+    cluster.force_remove_node("node1").unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
@@ -101,7 +101,7 @@ fn replaced_voter_is_not_started_again() {
 fn interrupted_removal_without_appointment_changes_nothing() {
     let mut cluster = without_its_voter();
     cluster.session().set_interrupt(Arc::new(AtomicBool::new(true)));
-    cluster.remove_node("node1", true).unwrap_err();
+    cluster.force_remove_node("node1").unwrap_err();
     cluster.session().set_interrupt(Arc::default());
     cluster.restart("node1").unwrap();
     cluster.advance(Duration::from_secs(5));
@@ -122,7 +122,7 @@ fn appointment_counts_only_once_it_is_durable() {
         cluster.advance(Duration::from_secs(5));
         assert_eq!(cluster.inspect().leader().leader.is_some(), is_synced);
 
-        cluster.remove_node("node1", true).unwrap();
+        cluster.force_remove_node("node1").unwrap();
         // After its power loss it answers no reads until it is restored.
         cluster.advance(Duration::SECOND);
         assert_filled(&mut cluster, 10);
@@ -170,7 +170,7 @@ fn appointment_is_above_all_that_the_dead_have_done() {
     );
     assert!(own.epoch().next() < newest, "node2 has missed topologies");
 
-    cluster.remove_node("node1", true).unwrap();
+    cluster.force_remove_node("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
@@ -193,7 +193,7 @@ fn survivors_must_know_the_last_clear() {
     dead.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     cluster.advance(Duration::from_secs(5));
     killed(&mut cluster, &[1, 2]);
-    cluster.remove_nodes(&dead, true).unwrap();
+    cluster.force_remove_nodes(&dead).unwrap();
     assert_eq!(cluster.inspect().count(), 0);
     assert_sound(&mut cluster);
 }
@@ -214,7 +214,7 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     assert!(cluster.world_view().hosts.topology_at(NodeId(2)).unwrap().stage().is_some());
     assert!(cluster.inspect().ring_change().is_none());
 
-    cluster.remove_node("node1", true).unwrap();
+    cluster.force_remove_node("node1").unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
@@ -226,7 +226,7 @@ fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stag
     fill(&mut cluster, 20);
     cluster.advance(Duration::SECOND);
     match leaver {
-        Some(leaver) => cluster.start_remove_node(leaver, false).unwrap(),
+        Some(leaver) => cluster.start_remove_node(leaver).unwrap(),
         None => cluster.start_add_node("new", 1.0).unwrap(),
     }
     while cluster.world_view().topology.stage() != Some(at) {
@@ -242,7 +242,7 @@ fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stag
 /// another change.
 #[track_caller]
 fn assert_way_out(mut cluster: Cluster, dead: &[&str], members: &[&str]) {
-    cluster.remove_nodes(dead, true).unwrap();
+    cluster.force_remove_nodes(dead).unwrap();
     assert_eq!(cluster.members(), members);
     assert_filled(&mut cluster, 20);
     cluster.add_node("last", 1.0).unwrap();
@@ -318,9 +318,9 @@ fn node_that_a_change_gave_up_is_not_started_again() {
 fn running_node_is_not_removed_by_force() {
     let mut cluster = cluster_of(4, with_replicas(3, 5));
     let sides = [vec!["node4".to_owned()], ["node1", "node2", "node3"].map(str::to_owned).into()];
-    cluster.partition(&sides, false).unwrap();
+    cluster.partition(&sides).unwrap();
     cluster.advance(Duration::from_secs(10));
-    let error = cluster.remove_node("node4", true).unwrap_err();
+    let error = cluster.force_remove_node("node4").unwrap_err();
     assert!(matches!(error, Error::LeavingNodeUnheard { .. }), "{error}");
     assert_eq!(cluster.members().len(), 4);
 }
@@ -335,7 +335,7 @@ fn dead_nodes_are_removed_together() {
         let names = killed(&mut cluster, dead);
         let left = cluster.inspect().count();
 
-        let report = cluster.remove_nodes(&names, true).unwrap();
+        let report = cluster.force_remove_nodes(&names).unwrap();
         assert_eq!(report.nodes, names);
         assert_eq!(
             (report.transferred, report.between_others),
@@ -378,7 +378,7 @@ fn error_names_other_dead_nodes() {
         "run `restart node1`, or remove it too with `removenode node1 node2 --force`"
     );
     assert_eq!(cluster.inspect().nodes().len(), 5);
-    cluster.remove_nodes(&both, true).unwrap();
+    cluster.force_remove_nodes(&both).unwrap();
     assert_sound(&mut cluster);
 }
 
@@ -398,10 +398,11 @@ fn batch_removal_rejects_invalid_node_sets() {
     fill(&mut cluster, 20);
     let mut names = killed(&mut cluster, &[1, 2]);
     let code = |result: Result<_, Error>| result.map(|_: RingChangeReport| ()).unwrap_err().code();
-    assert_eq!(code(cluster.remove_nodes(&names, false)), "KV-E136");
+    let unforced = AdminCommand::RemoveNodes { names: names.clone(), force: false };
+    assert_eq!(cluster.start_admin(unforced).err().unwrap().code(), "KV-E136");
 
     names.push("node3".to_owned());
-    let error = cluster.remove_nodes(&names, true).unwrap_err();
+    let error = cluster.force_remove_nodes(&names).unwrap_err();
     assert!(error.to_string().contains("node3 is up"), "{error}");
     assert!(
         cluster
@@ -411,21 +412,21 @@ fn batch_removal_rejects_invalid_node_sets() {
             .to_string()
             .contains("node3 is up")
     );
-    assert_eq!(code(cluster.remove_nodes(&["node1", "node9"], true)), "KV-E133");
+    assert_eq!(code(cluster.force_remove_nodes(&["node1", "node9"])), "KV-E133");
 
     names.extend(["node4".to_owned()]);
     cluster.kill("node3").unwrap();
     cluster.kill("node4").unwrap();
-    assert_eq!(code(cluster.remove_nodes(&names, true)), "KV-E136");
+    assert_eq!(code(cluster.force_remove_nodes(&names)), "KV-E136");
     assert_eq!(cluster.inspect().plan_remove_nodes(&names).unwrap_err().code(), "KV-E136");
 
     cluster.restart("node3").unwrap();
-    assert_eq!(code(cluster.remove_nodes(&names, true)), "KV-E136");
+    assert_eq!(code(cluster.force_remove_nodes(&names)), "KV-E136");
 
     // The same name twice is one node.
-    let report = cluster.remove_nodes(&["node4", "node2", "node1", "node2"], true).unwrap();
+    let report = cluster.force_remove_nodes(&["node4", "node2", "node1", "node2"]).unwrap();
     assert_eq!(report.nodes, ["node1", "node2", "node4"]);
-    assert_eq!(cluster.remove_node("node3", true).unwrap_err().code(), "KV-E302");
+    assert_eq!(cluster.force_remove_node("node3").unwrap_err().code(), "KV-E302");
     assert_sound(&mut cluster);
 }
 
@@ -438,7 +439,7 @@ fn plan_matches_forced_removal() {
     assert!(plan.is_forced);
     assert!(!plan.joins);
 
-    let report = cluster.remove_nodes(&names, true).unwrap();
+    let report = cluster.force_remove_nodes(&names).unwrap();
     let figures = |report: &RingChangeReport| {
         (
             report.moved_keys,
@@ -482,11 +483,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
                 _ => {
                     let key = format!("key{}", rng.below(25));
                     // Without a quorum it is refused, or may be stored in part.
-                    let put = cluster.put(
-                        key.as_bytes(),
-                        step.to_string().as_bytes(),
-                        &at(Level::Quorum),
-                    );
+                    let put = cluster.put(key.as_bytes(), step.to_string(), &at(Level::Quorum));
                     puts.extend(put.map(|report| (key, step, report.acks)));
                 }
             }
@@ -507,7 +504,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
             puts.into_iter().map(|(key, step, _)| (key, step)).collect();
 
         let report = cluster
-            .remove_nodes(&names, true)
+            .force_remove_nodes(&names)
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(report.between_others, Some(0), "seed {seed}");
         for key in &held {
@@ -541,7 +538,7 @@ fn rejected_removal_keeps_voters() {
         (
             |cluster| {
                 let sides = [vec!["node4".to_owned()], vec!["node5".to_owned()]];
-                cluster.partition(&sides, false).unwrap();
+                cluster.partition(&sides).unwrap();
             },
             &["node1", "node2", "node3"],
         ),
@@ -554,7 +551,7 @@ fn rejected_removal_keeps_voters() {
                     ttl: None,
                     cache: CacheMode::Fill,
                 };
-                (0..9).for_each(|key| drop(cluster.put(&[key], b"x", &one)));
+                (0..9).for_each(|key| drop(cluster.put([key], "x", &one)));
             },
             &["node1", "node2", "node3"],
         ),
@@ -566,7 +563,7 @@ fn rejected_removal_keeps_voters() {
         killed(&mut cluster, &[1, 2, 3]);
         break_more(&mut cluster);
 
-        let refused = cluster.remove_nodes(gone, true).unwrap_err();
+        let refused = cluster.force_remove_nodes(gone).unwrap_err();
         assert_eq!(refused.code(), "KV-E136", "case {number}: {refused}");
         assert_eq!(cluster.inspect().leader().voters.len(), 5, "case {number}");
 
@@ -631,7 +628,7 @@ fn only_node_may_forget_a_former_member() {
     cluster.add_node("node2", 1.0).unwrap();
     fill(&mut cluster, 10);
     cluster.advance(Duration::from_secs(2));
-    cluster.remove_node("node2", false).unwrap();
+    cluster.remove_node("node2").unwrap();
     cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();

@@ -49,7 +49,7 @@ fn scaling_up_and_down_stays_available() {
         }
 
         for name in ["a", "c", "b"] {
-            cluster.start_remove_node(name, false).unwrap();
+            cluster.start_remove_node(name).unwrap();
             change(&mut cluster, &mut clients);
             assert_sound(&mut cluster);
             clients.run_answers(&mut cluster, 200);

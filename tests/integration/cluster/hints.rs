@@ -25,7 +25,7 @@ fn missed(config: ClusterConfig) -> Cluster {
     cluster.kill("node2").unwrap();
     cluster.advance(NOTICED);
     for key in 0..5 {
-        let report = cluster.put(format!("key{key}").as_bytes(), b"new", &via("node1")).unwrap();
+        let report = cluster.put(format!("key{key}"), "new", &via("node1")).unwrap();
         assert_eq!((report.acks.len(), report.hinted), (2, vec!["node2".into()]));
     }
     cluster
@@ -53,7 +53,7 @@ fn hints_are_delivered_after_restart() {
 fn replica_timeout_creates_hint() {
     let mut cluster = cluster_of(3, small(2));
     cluster.kill("node2").unwrap();
-    let report = cluster.put(b"key", b"new", &via("node1")).unwrap();
+    let report = cluster.put("key", "new", &via("node1")).unwrap();
     assert_eq!((report.hinted.len(), hints(&cluster).created), (0, 0), "nobody knows yet");
     cluster.advance(Duration::SECOND);
     assert_eq!(hints(&cluster).created, 1);
@@ -67,11 +67,11 @@ fn replica_timeout_creates_hint() {
 fn hint_does_not_count_toward_quorum() {
     let mut cluster = missed(small(3));
     let kept = hints(&cluster).created;
-    let refused = cluster.put(b"key", b"new", &at(Level::All));
+    let refused = cluster.put("key", "new", &at(Level::All));
     assert!(matches!(refused, Err(Error::NoQuorum { reachable: 2, .. })), "{refused:?}");
     assert_eq!(hints(&cluster).created, kept, "a put that failed leaves no hint");
     cluster.kill("node3").unwrap();
-    let refused = cluster.put(b"key", b"new", &via("node1"));
+    let refused = cluster.put("key", "new", &via("node1"));
     assert!(matches!(refused, Err(Error::WriteTimeout { .. })), "{refused:?}");
     assert_eq!(hints(&cluster).created, kept + 2, "one that may take effect does");
     assert_holds(&mut cluster);
@@ -95,13 +95,13 @@ fn hints_for_removed_node_are_redirected() {
     cluster.kill("node2").unwrap();
     cluster.advance(NOTICED);
     for key in 0..40 {
-        cluster.put(format!("key{key}").as_bytes(), b"new", &RequestOptions::default()).unwrap();
+        cluster.put(format!("key{key}"), "new", &RequestOptions::default()).unwrap();
     }
 
     let kept = hints(&cluster).pending;
     assert!(kept > 10, "{kept}");
 
-    cluster.remove_node("node2", true).unwrap();
+    cluster.force_remove_node("node2").unwrap();
     cluster.advance(Duration::from_secs(3));
     let counts = hints(&cluster);
     assert_eq!((counts.ended(HintOutcome::Redirected), counts.pending), (kept, 0), "{counts:?}");
@@ -109,7 +109,7 @@ fn hints_for_removed_node_are_redirected() {
     assert_holds(&mut cluster);
 
     // A node that goes of its own will takes its accounts along, not out of the sum.
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert_eq!(hints(&cluster), counts);
 }
 
@@ -119,7 +119,7 @@ fn hints_are_bounded_and_expire() {
         HintOptions { capacity: 3, ttl: Duration::from_secs(20), ..HintOptions::default() };
     let mut cluster = missed(ClusterConfig { hints: options, ..small(6) });
     assert_eq!((hints(&cluster).ended(HintOutcome::NoRoom), hints(&cluster).pending), (2, 3));
-    cluster.put(b"key0", b"newer", &via("node1")).unwrap();
+    cluster.put("key0", "newer", &via("node1")).unwrap();
     assert_eq!((hints(&cluster).ended(HintOutcome::Superseded), hints(&cluster).pending), (1, 3));
     cluster.advance(Duration::from_secs(22));
     assert_eq!((hints(&cluster).ended(HintOutcome::Expired), hints(&cluster).pending), (3, 0));
@@ -134,19 +134,19 @@ fn clear_invalidates_hints() {
     cluster.clear_data().unwrap();
     cluster.advance(Duration::from_secs(3));
     assert_eq!(hints(&cluster).ended(HintOutcome::TooOld), 5);
-    assert_eq!(cluster.get(b"key1", &RequestOptions::default()).unwrap().value, None);
+    assert_eq!(cluster.get("key1", &RequestOptions::default()).unwrap().value, None);
     assert_holds(&mut cluster);
 }
 
 #[test]
 fn hints_are_delivered_after_partition_heals() {
     let mut cluster = cluster_of(5, small(8));
-    cluster.partition(&[vec!["node1", "node2", "node3"], vec!["node4", "node5"]], false).unwrap();
+    cluster.partition(&[vec!["node1", "node2", "node3"], vec!["node4", "node5"]]).unwrap();
     cluster.advance(NOTICED);
     let one = |name: &str| RequestOptions { level: Some(Level::One), ..via(name) };
     for key in 0..30 {
-        let _ = cluster.put(format!("left{key}").as_bytes(), b"new", &one("node1"));
-        let _ = cluster.put(format!("right{key}").as_bytes(), b"new", &one("node4"));
+        let _ = cluster.put(format!("left{key}"), "new", &one("node1"));
+        let _ = cluster.put(format!("right{key}"), "new", &one("node4"));
     }
     assert!(hints(&cluster).pending > 30);
 

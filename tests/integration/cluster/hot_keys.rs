@@ -40,7 +40,7 @@ impl Load {
         for node in self.nodes.clone().cycle().take(count) {
             let options = RequestOptions { via: Some(format!("node{node}")), ..at(self.level) };
             match self.is_write {
-                true => cluster.start_put(self.key, b"7", &options).unwrap(),
+                true => cluster.start_put(self.key, "7", &options).unwrap(),
                 false => cluster.start_get(self.key, &options).unwrap(),
             };
             cluster.advance(self.every);
@@ -87,7 +87,7 @@ fn cluster_with_key() -> Cluster {
     let mut cluster = clusters
         .find(|it| !it.locate(KEY).unwrap().replicas.contains(&"node1".to_owned()))
         .unwrap();
-    cluster.put(KEY, b"1", &at(Level::All)).unwrap();
+    cluster.put(KEY, "1", &at(Level::All)).unwrap();
     cluster
 }
 
@@ -142,7 +142,7 @@ fn slow_reads_recover_from_a_dead_updater() {
 fn many_slow_readers_do_not_outvote_each_other() {
     for (nodes, latency_ms) in [(12, 200), (24, 100)] {
         let mut cluster = cluster_of(nodes, small(1));
-        cluster.put(KEY, b"1", &at(Level::All)).unwrap();
+        cluster.put(KEY, "1", &at(Level::All)).unwrap();
         kill_after_prepare(&mut cluster, latency_ms);
 
         // Requests at a fixed rate would let the nodes take their ballots in step.

@@ -26,7 +26,7 @@ fn plan_predicts_change_without_side_effects() {
 
     let added = cluster.add_node("node5", 2.0).unwrap();
     let leaving = cluster.inspect().plan_remove_nodes(&["node2"]).unwrap();
-    let removed = cluster.remove_node("node2", false).unwrap();
+    let removed = cluster.remove_node("node2").unwrap();
 
     for (plan, done) in [(&joining, &added), (&leaving, &removed)] {
         let planned = &plan.change;
@@ -65,7 +65,7 @@ fn planned_transfers_match_actual_join() {
         let mut cluster = cluster_of(1 + (seed % 5) as u32, small(seed));
         for key in 0..200_u64 {
             let value = "x".repeat((key * seed % 50) as usize);
-            cluster.put(format!("key{key}").as_bytes(), value.as_bytes(), &at(Level::All)).unwrap();
+            cluster.put(format!("key{key}"), value.as_bytes(), &at(Level::All)).unwrap();
         }
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
 
@@ -144,7 +144,7 @@ fn plan_lists_shares_before_and_after() {
 #[test]
 fn plan_rejects_invalid_changes() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.put(b"apple", b"1", &PLAIN).unwrap();
+    cluster.put("apple", "1", &PLAIN).unwrap();
     assert_eq!(cluster.inspect().plan_add_node("NODE1", 1.0, None).unwrap_err().code(), "KV-E134");
     assert_eq!(cluster.inspect().plan_add_node("../x", 1.0, None).unwrap_err().code(), "KV-E132");
     assert_eq!(cluster.inspect().plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
@@ -181,7 +181,7 @@ fn ownership_sums_to_replica_count() {
     );
     assert!(ring.tokens.is_sorted_by_key(|token| token.token));
 
-    let placement = cluster.locate(b"key1").unwrap();
+    let placement = cluster.locate("key1").unwrap();
     let token = ring.tokens.iter().find(|token| token.token == placement.token).unwrap();
     assert_eq!(token.replicas, placement.replicas);
 
@@ -196,17 +196,17 @@ fn metrics_count_outcomes_per_operation() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     for number in 0..20 {
-        cluster.get(format!("key{number}").as_bytes(), &PLAIN).unwrap();
+        cluster.get(format!("key{number}"), &PLAIN).unwrap();
     }
 
-    let took = Duration::from(cluster.delete(b"key1", &PLAIN).unwrap().took);
+    let took = Duration::from(cluster.delete("key1", &PLAIN).unwrap().took);
     cluster.kill("node2").unwrap();
-    let _ = cluster.get(b"key2", &at(Level::All)).unwrap_err();
+    let _ = cluster.get("key2", &at(Level::All)).unwrap_err();
     for node in ["node1", "node3"] {
         cluster.kill(node).unwrap();
     }
 
-    cluster.put(b"key3", b"x", &PLAIN).unwrap_err();
+    cluster.put("key3", "x", &PLAIN).unwrap_err();
     let metrics = cluster.inspect().metrics();
     let told: Vec<_> = metrics
         .operations
@@ -243,13 +243,13 @@ fn metrics_count_outcomes_per_operation() {
 fn coordinator_metrics_sum_to_totals() {
     let mut cluster = cluster_of(3, small(1));
     let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
-    cluster.put(b"a", b"1", &via("node2")).unwrap();
-    cluster.put(b"b", b"2", &via("node2")).unwrap();
-    cluster.get(b"a", &via("node3")).unwrap();
+    cluster.put("a", "1", &via("node2")).unwrap();
+    cluster.put("b", "2", &via("node2")).unwrap();
+    cluster.get("a", &via("node3")).unwrap();
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
     }
-    cluster.get(b"a", &PLAIN).unwrap_err();
+    cluster.get("a", &PLAIN).unwrap_err();
 
     let metrics = cluster.inspect().metrics();
     let nodes: Vec<_> =
@@ -329,9 +329,9 @@ fn explain_traces_every_message() {
 #[test]
 fn explain_shows_undelivered_messages() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.put(b"apple", b"1", &PLAIN).unwrap();
+    cluster.put("apple", "1", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
-    let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
+    let dead = cluster.locate("apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
 
     let story = explain(&mut cluster, "explain get apple");

@@ -26,7 +26,7 @@ fn interrupted_ring_change_continues() {
     assert!(matches!(error, Error::ChangeUnfinished { .. }), "{error}");
     assert_eq!(error.code(), "KV-E301");
     assert!(cluster.inspect().ring_change().is_some());
-    assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.remove_node("node1").unwrap_err().code(), "KV-E301");
 
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Duration::SECOND);
@@ -34,7 +34,7 @@ fn interrupted_ring_change_continues() {
     assert_eq!(cluster.members(), ["node1", "node2", "node3", "node4"]);
 
     flag.store(true, Ordering::Relaxed);
-    assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeUnfinished { .. })));
+    assert!(matches!(cluster.remove_node("node4"), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
 
     // The next change has its own report, not that of the one before.
@@ -59,7 +59,7 @@ fn interrupted_repair_continues() {
 #[test]
 fn interrupt_stops_advance() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_put(b"a", b"1", &kvsim::simulator::RequestOptions::default()).unwrap();
+    cluster.start_put("a", "1", &kvsim::simulator::RequestOptions::default()).unwrap();
     let flag = stopped(&mut cluster);
     let before = cluster.now();
     cluster.advance(Duration::SECOND);
@@ -92,7 +92,7 @@ fn interrupted_restart_eventually_serves() {
     cluster.advance(Duration::from_secs(10));
     assert!(cluster.inspect().ring_change().is_none());
     let via = RequestOptions { via: Some("node3".to_owned()), ..RequestOptions::default() };
-    assert!(cluster.get(b"key1", &via).is_ok());
+    assert!(cluster.get("key1", &via).is_ok());
     assert_filled(&mut cluster, 50);
     assert_sound(&mut cluster);
 }

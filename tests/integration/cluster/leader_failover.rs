@@ -106,7 +106,7 @@ impl Scene {
         if work == Work::Add {
             self.cluster.start_add_node(&subject, 1.0).unwrap();
         } else {
-            self.cluster.start_remove_node(&subject, false).unwrap();
+            self.cluster.start_remove_node(&subject).unwrap();
         }
         subject
     }
@@ -119,9 +119,9 @@ impl Scene {
         match blow {
             Blow::Kill => self.cluster.kill(&leader).unwrap(),
             Blow::Pause => self.cluster.pause(&leader).unwrap(),
-            Blow::CutOff => self.cluster.partition(&[alone, others], false).unwrap(),
-            Blow::Mute => self.cluster.partition(&[alone, others], true).unwrap(),
-            Blow::Deaf => self.cluster.partition(&[others, alone], true).unwrap(),
+            Blow::CutOff => self.cluster.partition(&[alone, others]).unwrap(),
+            Blow::Mute => self.cluster.partition_one_way(&alone, &others).unwrap(),
+            Blow::Deaf => self.cluster.partition_one_way(&others, &alone).unwrap(),
         }
         self.blown.push(leader);
     }
@@ -382,12 +382,12 @@ fn forced_removal_recovers_lost_majority() {
         assert_eq!(scene.cluster.add_node("new", 1.0).unwrap_err().code(), "KV-E204");
 
         scene.clients.surprises.clear();
-        scene.cluster.remove_nodes(&dead, true).unwrap();
+        scene.cluster.force_remove_nodes(&dead).unwrap();
         scene.look();
         assert!(!dead.contains(&scene.leader), "seed {seed}");
 
         scene.cluster.add_node("new", 1.0).unwrap();
-        scene.cluster.put(b"k", b"v", &super::at(Level::All)).unwrap();
+        scene.cluster.put("k", "v", &super::at(Level::All)).unwrap();
         assert_sound(&mut scene.cluster);
     }
 }
@@ -421,7 +421,7 @@ fn voter_count_is_odd_after_leader_leaves() {
     let mut cluster = cluster_of(5, small(1));
     cluster.advance(Duration::SECOND);
     let leader = cluster.inspect().leader().leader.unwrap();
-    cluster.remove_node(&leader, false).unwrap();
+    cluster.remove_node(&leader).unwrap();
     cluster.advance(ELECTION_BOUND);
     assert_eq!(cluster.inspect().leader().voters.len(), 3);
     assert_sound(&mut cluster);
@@ -435,9 +435,7 @@ fn successive_leaders_can_be_removed() {
     fill(&mut cluster, KEYS);
     for left in [5, 4, 3, 2, 1] {
         let leader = cluster.inspect().leader().leader;
-        cluster
-            .remove_node(&leader.unwrap_or_else(|| cluster.members()[0].clone()), false)
-            .unwrap();
+        cluster.remove_node(&leader.unwrap_or_else(|| cluster.members()[0].clone())).unwrap();
         assert_eq!(cluster.members().len(), left);
     }
     cluster.advance(ELECTION_BOUND);
@@ -453,7 +451,7 @@ fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, KEYS);
     for node in ["node1", "node2", "node3", "node4"] {
-        cluster.partition(&[vec!["node5"], vec![node]], false).unwrap();
+        cluster.partition(&[vec!["node5"], vec![node]]).unwrap();
         cluster.start_add_node(&format!("beside_{node}"), 1.0).unwrap();
         cluster.advance(Duration::from_secs(8));
         cluster.heal(HealScope::All);
@@ -505,7 +503,7 @@ fn kill_at_fires_once_unless_healed() {
     );
 
     cluster.restart("node2").unwrap();
-    cluster.remove_node("node5", false).unwrap();
+    cluster.remove_node("node5").unwrap();
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up), "once");
     assert_sound(&mut cluster);
 }
@@ -520,7 +518,7 @@ fn refounded_cluster_resumes_changes() {
         cluster.advance(Duration::from_secs(2));
     }
 
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     cluster.advance(Duration::from_secs(2));
     cluster.add_node("node2", 1.0).unwrap();
     cluster.add_node("node3", 1.0).unwrap();

@@ -77,9 +77,9 @@ fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Dura
 fn replicas_purge_in_their_own_time() {
     let mut cluster = running(2, ClusterConfig::default());
     let expiring = RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) };
-    let version = cluster.put(KEY, b"value", &expiring).unwrap().version;
+    let version = cluster.put(KEY, "value", &expiring).unwrap().version;
     // A repair raises a floor only where it finds a tombstone.
-    cluster.delete(b"other", &at(Level::All)).unwrap();
+    cluster.delete("other", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_millis(100));
     cluster.repair().unwrap();
     cluster.advance(Duration::SECOND);
@@ -97,7 +97,7 @@ fn replicas_purge_in_their_own_time() {
 fn former_owner_may_hold_a_purged_key() {
     let is_revived = |seed| {
         let mut cluster = running(1, ClusterConfig { replicas: 1, ..recovering(seed) });
-        cluster.put(KEY, b"value", &at(Level::All)).unwrap();
+        cluster.put(KEY, "value", &at(Level::All)).unwrap();
         // They take the key, and are a majority of the voters.
         for node in ["node2", "node3"] {
             cluster.add_node(node, 20.0).unwrap();
@@ -126,9 +126,9 @@ fn former_owner_may_hold_a_purged_key() {
 #[test]
 fn only_replica_may_lose_inherited_write() {
     let mut cluster = running(1, recovering(1));
-    cluster.put(KEY, b"value", &at(Level::Quorum)).unwrap();
+    cluster.put(KEY, "value", &at(Level::Quorum)).unwrap();
     cluster.add_node("node2", 1.0).unwrap();
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     cluster.rig().damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     play_until(&mut cluster, |world| world.is_settled(NodeId(2)));
@@ -145,10 +145,10 @@ fn tombstone_leaves_with_last_node() {
     cluster.rig().skew_all(3_600_000_000);
     let deleted = cluster.delete(KEY, &at(Level::Quorum)).unwrap().version;
     cluster.rig().skew_all(0);
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     cluster.add_node("node2", 1.0).unwrap();
 
-    cluster.put(KEY, b"value", &at(Level::Quorum)).unwrap();
+    cluster.put(KEY, "value", &at(Level::Quorum)).unwrap();
     assert!(cluster.get(KEY, &at(Level::Quorum)).unwrap().version.unwrap() < deleted);
     assert_eq!(cluster.check().violations, []);
 }
@@ -161,8 +161,8 @@ fn last_node_may_fail_a_put_early() {
         let test_options = TestOptions { rare_branches: true, ..TestOptions::default() };
         let mut cluster =
             running_with(1, ClusterConfig { seed, ..ClusterConfig::default() }, test_options);
-        cluster.start_remove_node("node1", false).unwrap();
-        let put = cluster.start_put(KEY, b"value", &at(Level::Quorum)).unwrap();
+        cluster.start_remove_node("node1").unwrap();
+        let put = cluster.start_put(KEY, "value", &at(Level::Quorum)).unwrap();
         cluster.advance(cluster.config().timeout / 2);
         assert_eq!(cluster.first_violation(), None);
         matches!(cluster.take_answer(put), Some(Err(error)) if !error.is_indeterminate())
@@ -173,7 +173,7 @@ fn last_node_may_fail_a_put_early() {
 /// Has node1 delete and purge a key. Then node2 joins and takes a put from before that delete, just
 /// before its first page. The clocks are set back for that. Returns the version of that put.
 fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
-    cluster.put(b"kept", b"value", &at(Level::All)).unwrap();
+    cluster.put("kept", "value", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_secs(5));
     let deleted = cluster.delete(purged, &at(Level::All)).unwrap().version;
     cluster.repair().unwrap();
@@ -184,9 +184,9 @@ fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
     cluster.advance(Duration::from_millis(10));
 
     // If node1 could refuse the put, it would get a version above the floor.
-    cluster.partition(&[vec!["node2"], vec!["node1"]], true).unwrap();
+    cluster.partition_one_way(&["node2"], &["node1"]).unwrap();
     cluster.rig().skew_all(-4_000_000);
-    cluster.start_put(KEY, b"late", &via("node2", Level::Quorum)).unwrap();
+    cluster.start_put(KEY, "late", &via("node2", Level::Quorum)).unwrap();
     play_until(cluster, |world| version_on(world, 2).is_some());
     let version = version_on(&cluster.world_view(), 2).unwrap();
     assert!(version < deleted);
@@ -198,7 +198,7 @@ fn put_below_floor_on_joiner(cluster: &mut Cluster, purged: &[u8]) -> Version {
 #[test]
 fn new_owner_drops_put_below_floor() {
     let mut cluster = running(1, ClusterConfig::default());
-    let old = cluster.put(KEY, b"old", &at(Level::All)).unwrap().version;
+    let old = cluster.put(KEY, "old", &at(Level::All)).unwrap().version;
     assert!(old < put_below_floor_on_joiner(&mut cluster, b"other"));
 
     play_until(&mut cluster, |world| version_on(world, 2) == Some(old));
@@ -225,9 +225,9 @@ fn copy_on_a_joiner_counts() {
         cluster.start_add_node("node3", 1.0).unwrap();
         play_until(&mut cluster, |world| stage_on(world, 3).is_some());
         // Without node2 the change stands still.
-        cluster.partition(&[vec!["node2"], vec!["node1", "node3"]], false).unwrap();
+        cluster.partition(&[vec!["node2"], vec!["node1", "node3"]]).unwrap();
         cluster.advance(Duration::from_millis(20));
-        cluster.put(KEY, b"value", &via("node3", Level::One)).unwrap();
+        cluster.put(KEY, "value", &via("node3", Level::One)).unwrap();
         cluster.power_loss("node1").unwrap();
         drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
 
@@ -248,8 +248,8 @@ fn kill_quorum_of_a_write(cluster: &mut Cluster) -> (String, Vec<String>) {
         replicas.as_slice().iter().map(|node| world.hosts.name(*node)).collect();
     let survivor = quorum.pop().unwrap();
 
-    cluster.partition(&[quorum.clone(), vec![survivor.clone()]], false).unwrap();
-    cluster.put(KEY, b"lost", &via(&quorum[0], Level::Quorum)).unwrap();
+    cluster.partition(&[quorum.clone(), vec![survivor.clone()]]).unwrap();
+    cluster.put(KEY, "lost", &via(&quorum[0], Level::Quorum)).unwrap();
     quorum.iter().for_each(|node| cluster.kill(node).unwrap());
     cluster.heal(HealScope::Network);
     cluster.advance(cluster.world_view().belief_bound());
@@ -293,13 +293,13 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
 fn read_beside_next_put_may_miss_removed_write() {
     let mut cluster = running(5, ClusterConfig::default());
     let (survivor, quorum) = kill_quorum_of_a_write(&mut cluster);
-    cluster.remove_nodes(&quorum, true).unwrap();
+    cluster.force_remove_nodes(&quorum).unwrap();
 
     // It arrives before the read would ask another replica.
     delay_first(&mut cluster, &survivor, MessageKind::Version, Duration::from_millis(6));
     let get = cluster.start_get(KEY, &via(&survivor, Level::Quorum)).unwrap();
     cluster.advance(Duration::from_millis(2));
-    cluster.put(KEY, b"next", &via(&survivor, Level::Quorum)).unwrap();
+    cluster.put(KEY, "next", &via(&survivor, Level::Quorum)).unwrap();
 
     assert!(cluster.take_answer(get).is_none());
     assert!(matches!(cluster.wait(get), Ok(OpReport::Read(read)) if read.value.is_none()));
@@ -315,7 +315,7 @@ fn removed_node_is_not_started_again() {
     cluster.start_get(KEY, &via("node3", Level::All)).unwrap();
     cluster.kill("node3").unwrap();
     cluster.advance(cluster.world_view().belief_bound());
-    cluster.start_remove_node("node3", true).unwrap();
+    cluster.start_force_remove_node("node3").unwrap();
     play_until(&mut cluster, |world| world.ring_names().len() == 2);
     cluster.advance(Duration::from_secs(10));
 

@@ -26,9 +26,7 @@ fn filled(keys: u32, bytes: usize) -> Cluster {
     );
     cluster.watch(false);
     for key in 0..keys {
-        cluster
-            .put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default())
-            .unwrap();
+        cluster.put(key.to_string(), vec![b'x'; bytes], &RequestOptions::default()).unwrap();
     }
     cluster
 }

@@ -86,7 +86,7 @@ fn lines_of_one_key_do_not_overlap() {
     assert!(error.contains("so only 1 key was loaded"), "{error}");
     assert!(took > Duration::from_millis(100));
     assert_eq!(
-        cluster.get(b"hot", &RequestOptions::default()).unwrap().value.as_deref(),
+        cluster.get("hot", &RequestOptions::default()).unwrap().value.as_deref(),
         Some(&b"200"[..])
     );
 }

@@ -20,11 +20,11 @@ fn quorum_tolerates_only_one_failure() {
     cluster.kill("node1").unwrap();
     assert_filled(&mut cluster, 10);
 
-    cluster.put(b"new", b"1", &PLAIN).unwrap();
+    cluster.put("new", "1", &PLAIN).unwrap();
     cluster.kill("node3").unwrap();
     let started = cluster.now();
 
-    match cluster.put(b"new", b"2", &PLAIN).unwrap_err() {
+    match cluster.put("new", "2", &PLAIN).unwrap_err() {
         Error::WriteTimeout { needed, acks, mut missing, .. } => {
             missing.sort_by(|one, other| one.0.cmp(&other.0));
             assert_eq!((needed, acks), (2, vec!["node2".to_owned()]));
@@ -41,11 +41,11 @@ fn quorum_tolerates_only_one_failure() {
         Duration::SECOND,
         "the deadline is the default timeout"
     );
-    assert!(matches!(cluster.get(b"new", &PLAIN), Err(Error::ReadTimeout { needed: 2, .. })));
-    assert_eq!(cluster.get(b"new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
+    assert!(matches!(cluster.get("new", &PLAIN), Err(Error::ReadTimeout { needed: 2, .. })));
+    assert_eq!(cluster.get("new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
 
     cluster.kill("node2").unwrap();
-    match cluster.put(b"new", b"3", &PLAIN).unwrap_err() {
+    match cluster.put("new", "3", &PLAIN).unwrap_err() {
         Error::NoQuorum { needed: 2, reachable: 0, missing, .. } => assert_eq!(missing.len(), 3),
         error => panic!("{error}"),
     }
@@ -56,7 +56,7 @@ fn quorum_tolerates_only_one_failure() {
     }
 
     // The write that was indeterminate had reached node2.
-    assert_eq!(cluster.get(b"new", &PLAIN).unwrap().value, Some((*b"2").into()));
+    assert_eq!(cluster.get("new", &PLAIN).unwrap().value, Some((*b"2").into()));
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 
@@ -69,7 +69,7 @@ fn restarted_node_recovers_and_catches_up() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.kill("node2").unwrap();
-    cluster.put(b"key1", b"newer", &PLAIN).unwrap();
+    cluster.put("key1", "newer", &PLAIN).unwrap();
 
     // Until its deadline the coordinator sends it again.
     cluster.advance(Duration::SECOND);
@@ -82,13 +82,13 @@ fn restarted_node_recovers_and_catches_up() {
         level: Some(Level::Quorum),
         ..RequestOptions::default()
     };
-    assert_eq!(cluster.get(b"key1", &via).unwrap().value, Some((*b"newer").into()));
+    assert_eq!(cluster.get("key1", &via).unwrap().value, Some((*b"newer").into()));
 
     cluster.advance(Duration::from_secs(3));
     cluster.kill("node1").unwrap();
     cluster.kill("node3").unwrap();
     assert_eq!(
-        cluster.get(b"key1", &at(Level::One)).unwrap().value,
+        cluster.get("key1", &at(Level::One)).unwrap().value,
         Some((*b"newer").into()),
         "it was repaired"
     );
@@ -99,23 +99,23 @@ fn read_repair_spreads_minority_write() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
-    cluster.put(b"key", b"alone", &at(Level::One)).unwrap();
+    cluster.put("key", "alone", &at(Level::One)).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
-    let read = cluster.get(b"key", &at(Level::All)).unwrap();
+    let read = cluster.get("key", &at(Level::All)).unwrap();
     assert_eq!(read.value, Some((*b"alone").into()));
     assert!(!read.repaired.is_empty(), "{read:?}");
     assert!(!read.repaired.contains(&"node3".into()), "{read:?}");
     cluster.kill("node3").unwrap();
-    assert_eq!(cluster.get(b"key", &PLAIN).unwrap().value, Some((*b"alone").into()));
+    assert_eq!(cluster.get("key", &PLAIN).unwrap().value, Some((*b"alone").into()));
     assert_sound(&mut cluster);
 }
 
 #[test]
 fn kill_drops_uncommitted_write() {
     let mut cluster = cluster_of(1, small(1));
-    let id = cluster.start_put(b"k", b"v", &PLAIN).unwrap();
+    let id = cluster.start_put("k", "v", &PLAIN).unwrap();
     while cluster.inspect().last_events(1, None, Some("local")).unwrap().is_empty() {
         cluster.step();
     }
@@ -123,7 +123,7 @@ fn kill_drops_uncommitted_write() {
     cluster.advance(Duration::SECOND);
     assert!(matches!(cluster.take_answer(id), Some(Err(Error::WriteTimeout { .. }))));
     cluster.restart("node1").unwrap();
-    assert_eq!(cluster.get(b"k", &PLAIN).unwrap().version, None);
+    assert_eq!(cluster.get("k", &PLAIN).unwrap().version, None);
     assert_sound(&mut cluster);
 }
 
@@ -137,8 +137,8 @@ fn requests_to_dead_coordinator_time_out() {
         ..RequestOptions::default()
     };
     let (put, get) =
-        (cluster.start_put(b"k", b"v", &via).unwrap(), cluster.start_get(b"key0", &via).unwrap());
-    let delete = cluster.start_delete(b"key0", &via).unwrap();
+        (cluster.start_put("k", "v", &via).unwrap(), cluster.start_get("key0", &via).unwrap());
+    let delete = cluster.start_delete("key0", &via).unwrap();
 
     cluster.step();
     cluster.kill("node1").unwrap();
@@ -155,14 +155,14 @@ fn requests_to_dead_coordinator_time_out() {
 #[test]
 fn immediate_restart_reuses_no_version() {
     let mut cluster = cluster_of(1, small(1));
-    let first = cluster.start_put(b"k", b"1", &PLAIN).unwrap();
+    let first = cluster.start_put("k", "1", &PLAIN).unwrap();
     cluster.kill("node1").unwrap();
     cluster.restart("node1").unwrap();
-    let second = cluster.put(b"k", b"2", &PLAIN).unwrap();
+    let second = cluster.put("k", "2", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     assert!(cluster.take_answer(first).unwrap().is_err());
     assert_eq!(second.newer, None);
-    assert_eq!(cluster.get(b"k", &PLAIN).unwrap().value, Some((*b"2").into()));
+    assert_eq!(cluster.get("k", &PLAIN).unwrap().value, Some((*b"2").into()));
 }
 
 /// Timeouts are all that clients may see while one of three nodes is dead now and then.
@@ -202,7 +202,7 @@ fn restarted_node_hands_off_lost_ranges() {
         let mut cluster = cluster_of(4, small(seed));
         fill(&mut cluster, 60);
         cluster.kill("node2").unwrap();
-        cluster.put(b"key1", b"value1", &PLAIN).unwrap();
+        cluster.put("key1", "value1", &PLAIN).unwrap();
         cluster.add_node("node5", 1.0).unwrap();
         cluster.add_node("node6", 2.0).unwrap();
         assert_filled(&mut cluster, 60);
@@ -219,12 +219,12 @@ fn removal_aborts_if_receiver_is_down() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, 60);
     cluster.kill("node3").unwrap();
-    let error = cluster.remove_node("node5", false).unwrap_err();
+    let error = cluster.remove_node("node5").unwrap_err();
     assert!(matches!(&error, Error::ChangeAborted { label: name } if name == "node3"), "{error}");
     assert_filled(&mut cluster, 60);
     cluster.restart("node3").unwrap();
     assert_sound(&mut cluster);
-    cluster.remove_node("node5", false).unwrap();
+    cluster.remove_node("node5").unwrap();
     assert_sound(&mut cluster);
 }
 
@@ -234,7 +234,7 @@ fn removal_without_transfer_tolerates_down_node() {
     let mut cluster = cluster_of(4, ClusterConfig { replicas: 5, ..small(1) });
     fill(&mut cluster, 60);
     cluster.kill("node1").unwrap();
-    cluster.remove_node("node2", false).unwrap();
+    cluster.remove_node("node2").unwrap();
     cluster.restart("node1").unwrap();
     assert_filled(&mut cluster, 60);
     assert_sound(&mut cluster);
@@ -246,9 +246,7 @@ fn only_node1_has_the_keys() -> Cluster {
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
     for key in 0..20 {
-        cluster
-            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::One))
-            .unwrap();
+        cluster.put(format!("key{key}"), format!("value{key}"), &at(Level::One)).unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
@@ -279,7 +277,7 @@ fn node_keeps_data_until_receivers_return() {
     cluster.advance(Duration::SECOND);
     for key in 0..20 {
         // What node1 still owns it alone has, until all are asked.
-        let read = cluster.get(format!("key{key}").as_bytes(), &at(Level::All)).unwrap();
+        let read = cluster.get(format!("key{key}"), &at(Level::All)).unwrap();
         assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
     }
 }
@@ -297,7 +295,7 @@ fn rejected_removal_keeps_pending_handoff_data() {
     assert!(report.notes.iter().any(keeps), "one heir of three is no majority: {report:?}");
     assert_eq!(holds(&cluster), 20);
 
-    let error = cluster.remove_node("node2", true).unwrap_err();
+    let error = cluster.force_remove_node("node2").unwrap_err();
     assert!(
         matches!(&error, Error::ReceiverDown { label: name, .. } if name == "node4"),
         "{error}"
@@ -307,9 +305,9 @@ fn rejected_removal_keeps_pending_handoff_data() {
     assert_eq!(cluster.restart("node4").unwrap().notes, Vec::<String>::new());
 
     // Both heirs that are left are up: the one that is gone can be given up.
-    cluster.remove_node("node2", true).unwrap();
+    cluster.force_remove_node("node2").unwrap();
     for key in 0..20 {
-        let read = cluster.get(format!("key{key}").as_bytes(), &at(Level::All)).unwrap();
+        let read = cluster.get(format!("key{key}"), &at(Level::All)).unwrap();
         assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
     }
     assert_sound(&mut cluster);
@@ -321,9 +319,9 @@ fn removing_dead_node_requires_force() {
     let mut cluster = cluster_of(4, small(2));
     fill(&mut cluster, 60);
     cluster.kill("node2").unwrap();
-    assert_eq!(cluster.remove_node("node2", false).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.remove_node("node2").unwrap_err().code(), "KV-E136");
 
-    let report = cluster.remove_node("node2", true).unwrap();
+    let report = cluster.force_remove_node("node2").unwrap();
     assert_eq!((report.transferred, report.between_others), (report.minimum, Some(0)));
     assert!(report.notes.is_empty(), "every key had two more copies: {report:?}");
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E133");
@@ -331,7 +329,7 @@ fn removing_dead_node_requires_force() {
     assert_sound(&mut cluster);
 
     // What is up is removed as without force.
-    let report = cluster.remove_node("node3", true).unwrap();
+    let report = cluster.force_remove_node("node3").unwrap();
     assert_eq!(
         report.notes,
         ["each key has only 2 replicas instead of 3, because too few nodes are left"]
@@ -348,7 +346,7 @@ fn forced_removal_reports_lost_keys() {
     assert!(!held.is_empty());
 
     cluster.kill("node2").unwrap();
-    let report = cluster.remove_node("node2", true).unwrap();
+    let report = cluster.force_remove_node("node2").unwrap();
     let lost = format!("the newest version of {} keys (", held.len());
     let tells = |note: &String| note.starts_with(&lost) && note.ends_with(") was lost with node2");
     assert!(report.notes.iter().any(tells), "{report:?}");
@@ -357,9 +355,9 @@ fn forced_removal_reports_lost_keys() {
     // It was reported; it is not a violation that nobody knows of.
     assert_sound(&mut cluster);
     cluster.kill("node1").unwrap();
-    cluster.remove_node("node1", true).unwrap();
+    cluster.force_remove_node("node1").unwrap();
     cluster.kill("node3").unwrap();
-    assert_eq!(cluster.remove_node("node3", true).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.force_remove_node("node3").unwrap_err().code(), "KV-E136");
 }
 
 /// The leaving node has the only copy of its keys, and keeps them.
@@ -372,15 +370,13 @@ fn removal_aborts_if_leaver_dies() {
     // Acknowledged, at ONE: node1 alone has them.
     let mut keys = 0;
     for key in 0..60 {
-        keys += u64::from(
-            cluster.put(format!("key{key}").as_bytes(), b"value", &at(Level::One)).is_ok(),
-        );
+        keys += u64::from(cluster.put(format!("key{key}"), "value", &at(Level::One)).is_ok());
     }
     assert!(keys > 0);
 
     cluster.advance(Duration::SECOND);
     others.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
-    cluster.start_remove_node("node1", false).unwrap();
+    cluster.start_remove_node("node1").unwrap();
     cluster.kill("node1").unwrap();
     while cluster.inspect().ring_change().is_some() {
         assert!(cluster.step());
@@ -390,7 +386,7 @@ fn removal_aborts_if_leaver_dies() {
     assert!(matches!(&error, Error::ChangeAborted { label: name } if name == "node1"), "{error}");
 
     cluster.restart("node1").unwrap();
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert_eq!(cluster.inspect().count(), keys);
     assert_sound(&mut cluster);
 }
@@ -433,7 +429,7 @@ fn kills_during_ring_change_lose_nothing() {
         if rng.below(2) == 0 {
             cluster.start_add_node("node5", 1.0).unwrap();
         } else {
-            cluster.start_remove_node("node4", false).unwrap();
+            cluster.start_remove_node("node4").unwrap();
         }
 
         let until = rng.below(400);
@@ -466,7 +462,7 @@ fn restart_reports_blocking_ring_change() {
     for stage in [Some(Stage::ReadBoth), Some(Stage::Retiring)] {
         let mut cluster = cluster_of(4, small(1));
         fill(&mut cluster, 40);
-        cluster.start_remove_node("node4", false).unwrap();
+        cluster.start_remove_node("node4").unwrap();
         while cluster.inspect().ring_change().unwrap().0 != stage {
             assert!(cluster.step());
         }
@@ -496,7 +492,7 @@ fn restart_reports_blocking_ring_change() {
 
         let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
         assert_eq!(
-            cluster.get(b"key1", &via("node3")).unwrap_err().code(),
+            cluster.get("key1", &via("node3")).unwrap_err().code(),
             "KV-E202",
             "it has yet to miss the others"
         );
@@ -504,8 +500,8 @@ fn restart_reports_blocking_ring_change() {
         // Once a majority is back all goes on, and everybody serves.
         assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
         assert_eq!(cluster.inspect().ring_change(), None);
-        assert!(cluster.get(b"key1", &via("node3")).is_ok());
-        assert!(cluster.get(b"key1", &via("node1")).is_ok());
+        assert!(cluster.get("key1", &via("node3")).is_ok());
+        assert!(cluster.get("key1", &via("node1")).is_ok());
 
         cluster.restart("node2").unwrap();
         assert_eq!(cluster.inspect().nodes().len(), 3);
@@ -518,7 +514,7 @@ fn restart_reports_blocking_ring_change() {
 fn report_type_matches_request() {
     let mut cluster = cluster_of(1, small(1));
     let (put, get) =
-        (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
+        (cluster.start_put("k", "v", &PLAIN).unwrap(), cluster.start_get("k", &PLAIN).unwrap());
     cluster.advance(Duration::from_secs(3));
     assert!(matches!(cluster.take_answer(put), Some(Ok(OpReport::Written(_)))));
     assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
@@ -554,25 +550,25 @@ fn partitioned_restart_hands_off_after_heal() {
     cluster.add_node("node5", 1.0).unwrap();
     cluster.advance(Duration::from_secs(6));
     let others = ["node1", "node2", "node3", "node5"].map(str::to_owned).to_vec();
-    cluster.partition(&[vec!["node4".to_owned()], others], false).unwrap();
+    cluster.partition(&[vec!["node4".to_owned()], others]).unwrap();
 
     let report = cluster.restart("node4").unwrap();
     assert_eq!(report.notes, ["node4 is serving, but no leader has heard from it yet"]);
 
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
-    assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
+    assert_eq!(cluster.get("key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, []);
 
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Duration::from_secs(6));
-    assert!(cluster.get(b"key1", &via).is_ok());
+    assert!(cluster.get("key1", &via).is_ok());
     assert_filled(&mut cluster, 30);
     assert_sound(&mut cluster);
 }
 
 fn cut_off(cluster: &mut Cluster) {
     let others = ["node1", "node3", "node4"].map(str::to_owned).to_vec();
-    cluster.partition(&[vec!["node2".to_owned()], others], false).unwrap();
+    cluster.partition(&[vec!["node2".to_owned()], others]).unwrap();
 }
 
 /// Node2 is cut off, and a client was told at ONE that this key is stored: there alone.
@@ -587,7 +583,7 @@ fn stored_at_node2_alone() -> (Cluster, Vec<u8>) {
         ttl: None,
         cache: CacheMode::Fill,
     };
-    cluster.put(&key, b"here", &alone).unwrap();
+    cluster.put(&key, "here", &alone).unwrap();
     (cluster, key)
 }
 
@@ -602,14 +598,14 @@ fn assert_kept(cluster: &mut Cluster, key: &[u8]) {
 #[test]
 fn removal_aborts_if_leaver_is_unreachable() {
     let (mut cluster, key) = stored_at_node2_alone();
-    let silent = cluster.remove_node("node2", false).unwrap_err();
+    let silent = cluster.remove_node("node2").unwrap_err();
     assert!(
         matches!(&silent, Error::ChangeAborted { label: name } if name == "node2"),
         "{silent:?}"
     );
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(5));
-    cluster.remove_node("node2", false).unwrap();
+    cluster.remove_node("node2").unwrap();
     assert_kept(&mut cluster, &key);
 }
 
@@ -619,7 +615,7 @@ fn leaver_partitioned_after_copy_loses_nothing() {
     let (mut cluster, key) = stored_at_node2_alone();
     cluster.heal(HealScope::All);
     cluster.advance(Duration::SECOND);
-    cluster.start_remove_node("node2", false).unwrap();
+    cluster.start_remove_node("node2").unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         assert!(cluster.step());
     }
@@ -632,11 +628,11 @@ fn leaver_partitioned_after_copy_loses_nothing() {
 #[test]
 fn message_to_itself_dies_with_the_node() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.start_put(b"apple", b"red", &at(Level::One)).unwrap();
+    cluster.start_put("apple", "red", &at(Level::One)).unwrap();
 
     cluster.kill("node1").unwrap();
     cluster.restart("node1").unwrap();
     cluster.advance(Duration::SECOND);
 
-    assert_eq!(cluster.get(b"apple", &at(Level::One)).unwrap().value, None);
+    assert_eq!(cluster.get("apple", &at(Level::One)).unwrap().value, None);
 }

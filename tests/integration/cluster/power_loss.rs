@@ -40,7 +40,7 @@ fn removing_wiped_peer_unblocks_recovery() {
     cluster.restart("node5").unwrap();
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E102");
     assert_eq!(state(&cluster, "node5"), NodeState::Recovering);
-    cluster.remove_node("node2", true).unwrap();
+    cluster.force_remove_node("node2").unwrap();
     cluster.advance(Duration::from_secs(20));
     assert_eq!(state(&cluster, "node5"), NodeState::Up);
     assert_filled(&mut cluster, 40);
@@ -72,7 +72,7 @@ fn corrupt_log_is_refused_or_truncated() {
         };
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
-            cluster.remove_node("node3", true).unwrap();
+            cluster.force_remove_node("node3").unwrap();
         }
 
         cluster.advance(Duration::from_secs(20));
@@ -146,8 +146,7 @@ struct Written {
 impl Written {
     fn put(&mut self, cluster: &mut Cluster, key: String) {
         self.next += 1;
-        let id =
-            cluster.start_put(key.as_bytes(), self.next.to_string().as_bytes(), &PLAIN).unwrap();
+        let id = cluster.start_put(key.as_bytes(), self.next.to_string(), &PLAIN).unwrap();
         self.open.push((id, key, self.next));
     }
 
@@ -188,7 +187,7 @@ fn total_power_loss_reports_exact_losses() {
             );
             assert_eq!(state(&cluster, waiting), NodeState::Recovering);
         }
-        let error = cluster.get(b"key1", &PLAIN).unwrap_err();
+        let error = cluster.get("key1", &PLAIN).unwrap_err();
         assert!(error.to_string().contains("recovering"), "{error}");
 
         let report = cluster.restart("node3").unwrap();
@@ -226,7 +225,7 @@ fn total_power_loss_reports_exact_losses() {
 fn recovering_node_serves_no_reads() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
-    cluster.put(b"key1", b"newer", &at(Level::All)).unwrap();
+    cluster.put("key1", "newer", &at(Level::All)).unwrap();
     cluster.kill("node3").unwrap();
     cluster.power_loss("node1").unwrap();
 
@@ -235,19 +234,19 @@ fn recovering_node_serves_no_reads() {
     assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
 
     // It counts for writes, and not for reads.
-    assert_eq!(cluster.put(b"new", b"1", &PLAIN).unwrap().acks.len(), 2);
+    assert_eq!(cluster.put("new", "1", &PLAIN).unwrap().acks.len(), 2);
     for key in ["key1", "new"] {
         let error = cluster.get(key.as_bytes(), &PLAIN).unwrap_err();
         assert!(error.to_string().contains("node1 is recovering"), "{error}");
     }
-    assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
+    assert_eq!(cluster.get("key1", &at(Level::One)).unwrap().acks, ["node2".into()]);
 
     let report = cluster.restart("node3").unwrap();
     assert_eq!(
         report.notes,
         ["node1 may have lost data, so it was restored from the other replicas"]
     );
-    assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));
+    assert_eq!(cluster.get("key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));
     assert_sound(&mut cluster);
 }
 
@@ -260,7 +259,7 @@ fn forced_removal_unblocks_recovery() {
     cluster.power_loss("node1").unwrap();
     cluster.restart("node1").unwrap();
     assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
-    let notes = cluster.remove_node("node4", true).unwrap().notes;
+    let notes = cluster.force_remove_node("node4").unwrap().notes;
     assert_eq!(notes.last().unwrap(), "node1 serves no reads until the leader has restored it");
     cluster.advance(Duration::SECOND);
     assert!(cluster.inspect().nodes().iter().all(|node| node.state == NodeState::Up));
@@ -354,9 +353,7 @@ fn power_loss_is_not_forgotten_with_its_note() {
     let (_, opened) = Cluster::open(config.clone(), backing(&disk.after_kill())).unwrap();
     assert_eq!(opened.notes, [""; 0], "a killed process has lost nothing");
     for key in 0..20 {
-        cluster
-            .put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &PLAIN)
-            .unwrap();
+        cluster.put(format!("key{key}"), format!("value{key}"), &PLAIN).unwrap();
     }
     cluster.power_loss("node2").unwrap();
     cluster.close().unwrap();
@@ -401,7 +398,7 @@ fn reported_loss_stays_legal_after_growth() {
                 ClusterConfig { sync: SyncPolicy::Never, replicas, ..small(seed) },
             );
             cluster.advance(Duration::from_secs(5));
-            cluster.put(b"apple", b"1", &PLAIN).unwrap();
+            cluster.put("apple", "1", &PLAIN).unwrap();
 
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();
             names.iter().for_each(|name| cluster.power_loss(name).unwrap());
@@ -411,7 +408,7 @@ fn reported_loss_stays_legal_after_growth() {
             for number in nodes + 1..=nodes + joiners {
                 cluster.add_node(&format!("node{number}"), 1.0).unwrap();
             }
-            gone += u32::from(cluster.get(b"apple", &PLAIN).unwrap().value.is_none());
+            gone += u32::from(cluster.get("apple", &PLAIN).unwrap().value.is_none());
             assert_sound(&mut cluster);
         }
 
@@ -502,12 +499,12 @@ fn restore_survives_second_power_loss() {
 #[test]
 fn forced_removal_reports_lost_delete() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.put(b"a", b"old", &at(Level::All)).unwrap();
+    cluster.put("a", "old", &at(Level::All)).unwrap();
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
-    cluster.delete(b"a", &at(Level::One)).unwrap();
+    cluster.delete("a", &at(Level::One)).unwrap();
     cluster.advance(Duration::from_millis(10));
     cluster.kill("node1").unwrap();
     ["node2", "node3"].iter().for_each(|node| drop(cluster.restart(node).unwrap()));
-    assert_eq!(cluster.remove_node("node1", true).unwrap().lost, [b"a"]);
+    assert_eq!(cluster.force_remove_node("node1").unwrap().lost, [b"a"]);
 }

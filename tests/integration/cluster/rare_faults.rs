@@ -21,7 +21,7 @@ fn three_nodes() -> Cluster {
         ..small(1)
     };
     let mut cluster = cluster_of(3, config);
-    cluster.put(b"a", b"1", &at(Level::All)).unwrap();
+    cluster.put("a", "1", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_millis(200));
     cluster
 }
@@ -35,7 +35,7 @@ fn first_replica(cluster: &Cluster) -> String {
 /// Returns true if all replicas answer a get of `a`.
 fn can_read(cluster: &mut Cluster) -> bool {
     let via = Some(first_replica(cluster));
-    cluster.get(b"a", &RequestOptions { via, ..at(Level::All) }).is_ok()
+    cluster.get("a", &RequestOptions { via, ..at(Level::All) }).is_ok()
 }
 
 #[track_caller]
@@ -48,9 +48,9 @@ fn assert_hit(cluster: &mut Cluster, probe: Probe) {
 fn lying_sync_takes_no_confirmed_write() {
     let mut cluster = three_nodes();
     cluster.rig().fail_disk("node2", DiskFailure::OneSync { good: 0 }).unwrap();
-    cluster.put(b"a", b"2", &at(Level::All)).unwrap_err();
+    cluster.put("a", "2", &at(Level::All)).unwrap_err();
     cluster.restart("node2").unwrap();
-    cluster.put(b"a", b"3", &at(Level::All)).unwrap();
+    cluster.put("a", "3", &at(Level::All)).unwrap();
 
     cluster.power_loss("node2").unwrap();
     cluster.set_disk("node2", None).unwrap();
@@ -74,14 +74,14 @@ fn rotten_record_stops_its_node_until_it_is_rebuilt() {
     let mut cluster = three_nodes();
     // A later record shows that `a` was synced. The rot may hit the node's vote instead, which no
     // get reads.
-    cluster.put(b"b", b"1", &at(Level::All)).unwrap();
+    cluster.put("b", "1", &at(Level::All)).unwrap();
     let node = first_replica(&cluster);
     let is_noticed = (0..20).any(|_| {
         cluster.rig().rot_record(&node).unwrap();
         !can_read(&mut cluster)
     });
     assert!(is_noticed);
-    cluster.put(b"c", b"1", &at(Level::All)).unwrap_err();
+    cluster.put("c", "1", &at(Level::All)).unwrap_err();
 
     cluster.restart(&node).unwrap();
     cluster.advance(Duration::from_secs(2));
@@ -96,7 +96,7 @@ fn power_loss_takes_unsynced_names() {
     cluster.rig().make_names_volatile();
     for key in 0..8 {
         // Each value begins a segment, whose marker is not synced.
-        cluster.put(&[key], &[0; 400], &at(Level::One)).unwrap();
+        cluster.put([key], [0; 400], &at(Level::One)).unwrap();
         cluster.power_loss("node1").unwrap();
         cluster.restart("node1").unwrap();
     }

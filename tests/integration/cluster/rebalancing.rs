@@ -33,13 +33,13 @@ fn concurrent_put_aborts_last_node_removal() {
 
     for events in 0.. {
         let mut cluster = cluster_of(1, small(events));
-        cluster.start_remove_node("node1", false).unwrap();
+        cluster.start_remove_node("node1").unwrap();
         (0..events).for_each(|_| {
             cluster.step();
         });
 
         let is_over = cluster.inspect().ring_change().is_none();
-        let put = cluster.start_put(b"k", b"v", &PLAIN);
+        let put = cluster.start_put("k", "v", &PLAIN);
         while cluster.inspect().ring_change().is_some() {
             assert!(cluster.step());
         }
@@ -51,10 +51,10 @@ fn concurrent_put_aborts_last_node_removal() {
             (Ok(_), Err(error)) => {
                 stayed += 1;
                 assert_eq!(error.code(), "KV-E302", "{events} events");
-                assert_eq!(cluster.get(b"k", &PLAIN).unwrap().value, Some((*b"v").into()));
+                assert_eq!(cluster.get("k", &PLAIN).unwrap().value, Some((*b"v").into()));
                 cluster.add_node("node2", 1.0).unwrap();
-                cluster.remove_node("node1", false).unwrap();
-                assert_eq!(cluster.get(b"k", &PLAIN).unwrap().value, Some((*b"v").into()));
+                cluster.remove_node("node1").unwrap();
+                assert_eq!(cluster.get("k", &PLAIN).unwrap().value, Some((*b"v").into()));
             }
             (Err(error), Ok(_)) => {
                 left += 1;
@@ -78,13 +78,13 @@ fn concurrent_put_aborts_last_node_removal() {
 #[test]
 fn last_node_leaves_without_live_keys() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.put(b"deleted", b"v", &PLAIN).unwrap();
-    cluster.delete(b"deleted", &PLAIN).unwrap();
+    cluster.put("deleted", "v", &PLAIN).unwrap();
+    cluster.delete("deleted", &PLAIN).unwrap();
     let brief = RequestOptions { ttl: Some(Duration::SECOND.into()), ..PLAIN };
-    cluster.put(b"expired", b"v", &brief).unwrap();
-    assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E302");
+    cluster.put("expired", "v", &brief).unwrap();
+    assert_eq!(cluster.remove_node("node1").unwrap_err().code(), "KV-E302");
     cluster.advance(Duration::SECOND);
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     assert!(cluster.inspect().nodes().is_empty());
     assert_sound(&mut cluster);
 }
@@ -108,7 +108,7 @@ fn weighted_ring_changes_copy_the_minimum() {
 
         for name in ["node1", "d", "c", "node2", "f"] {
             let keys = held(&cluster, name);
-            let report = cluster.remove_node(name, false).unwrap();
+            let report = cluster.remove_node(name).unwrap();
             assert_minimal(&report);
             assert_eq!(report.moved_keys, keys);
             assert!(report.pairs.iter().all(|pair| pair.from == name));
@@ -153,7 +153,7 @@ fn join_rebalances_10k_keys() {
 fn grow(keys: u64) {
     let mut cluster = cluster_of(4, ClusterConfig::default());
     for key in 0..keys {
-        cluster.put(format!("{key}").as_bytes(), b"v", &at(Level::Quorum)).unwrap();
+        cluster.put(format!("{key}"), "v", &at(Level::Quorum)).unwrap();
     }
     cluster.advance(Duration::from_secs(3));
     let report = cluster.add_node("node5", 1.0).unwrap();
@@ -170,7 +170,7 @@ fn tombstones_move_without_being_counted() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     for key in 0..50 {
-        cluster.delete(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
+        cluster.delete(format!("key{key}"), &RequestOptions::default()).unwrap();
     }
     cluster.advance(Duration::from_secs(3));
     let report = cluster.add_node("node4", 1.0).unwrap();
@@ -178,7 +178,7 @@ fn tombstones_move_without_being_counted() {
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
     for key in 0..50 {
-        let read = cluster.get(format!("key{key}").as_bytes(), &at(Level::One)).unwrap();
+        let read = cluster.get(format!("key{key}"), &at(Level::One)).unwrap();
         assert_eq!(read.value, None);
     }
 }
@@ -206,7 +206,7 @@ fn removed_node_answers_its_clients_during_a_repair() {
     let increment = KeyAction::Change(KeyChange::Increment(1));
     let request = KeyRequest::new(b"counter", increment, &via).unwrap();
     let pending: Vec<_> = (0..100).map(|_| cluster.start(request.clone()).unwrap()).collect();
-    cluster.remove_node("node4", false).unwrap();
+    cluster.remove_node("node4").unwrap();
 
     for id in pending {
         cluster.wait_for(id).unwrap();

@@ -28,7 +28,7 @@ fn repair_converges_in_one_pass() {
         if turn % 3 == 0 {
             cluster.delete(key.as_bytes(), &PLAIN).unwrap();
         } else {
-            cluster.put(key.as_bytes(), b"newer", &PLAIN).unwrap();
+            cluster.put(key.as_bytes(), "newer", &PLAIN).unwrap();
         }
     }
     // Until their deadlines the coordinators send again.
@@ -53,7 +53,7 @@ fn repair_skips_and_reports_down_nodes() {
     cluster.kill("node3").unwrap();
     let report = cluster.repair().unwrap();
     assert_eq!((report.left_out, report.pairs.len()), (vec!["node3".to_owned()], 0));
-    cluster.put(b"key1", b"after", &at(Level::Quorum)).unwrap();
+    cluster.put("key1", "after", &at(Level::Quorum)).unwrap();
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
     assert!(matches!(cluster.repair(), Err(Error::NodeDown { .. })));
@@ -66,7 +66,7 @@ fn tombstone_purge_waits_for_all_replicas() {
     fill(&mut cluster, 100);
     cluster.kill("node2").unwrap();
     for number in 0..20 {
-        cluster.delete(format!("key{number}").as_bytes(), &PLAIN).unwrap();
+        cluster.delete(format!("key{number}"), &PLAIN).unwrap();
     }
     cluster.advance(Duration::SECOND);
 
@@ -91,7 +91,7 @@ fn tombstone_purge_waits_for_all_replicas() {
     // The coordinators have yet to hear that node2 is back.
     cluster.advance(Duration::SECOND);
     for number in 0..20 {
-        let read = cluster.get(format!("key{number}").as_bytes(), &at(Level::All)).unwrap();
+        let read = cluster.get(format!("key{number}"), &at(Level::All)).unwrap();
         assert!(read.value.is_none(), "nobody is told of it any more: {read:?}");
         assert!(read.version.is_none(), "nobody is told of it any more: {read:?}");
     }
@@ -105,8 +105,8 @@ fn leader_repairs_every_minute() {
     let mut cluster = cluster_of(3, ClusterConfig { hints, ..small(1) });
     fill(&mut cluster, 50);
     cluster.kill("node3").unwrap();
-    cluster.put(b"key1", b"newer", &PLAIN).unwrap();
-    cluster.delete(b"key2", &PLAIN).unwrap();
+    cluster.put("key1", "newer", &PLAIN).unwrap();
+    cluster.delete("key2", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(61));
@@ -130,7 +130,7 @@ fn floor_moves_with_its_range() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 60);
     for number in 0..30 {
-        cluster.delete(format!("key{number}").as_bytes(), &PLAIN).unwrap();
+        cluster.delete(format!("key{number}"), &PLAIN).unwrap();
     }
     assert_eq!(cluster.repair().unwrap().compared.tombstones, 30);
 
@@ -138,9 +138,9 @@ fn floor_moves_with_its_range() {
     let report = cluster.repair().unwrap();
     assert_eq!((report.pairs.len(), report.compared.tombstones), (0, 0), "{report:?}");
 
-    cluster.remove_node("node1", false).unwrap();
+    cluster.remove_node("node1").unwrap();
     cluster.kill("node2").unwrap();
-    cluster.remove_node("node2", true).unwrap();
+    cluster.force_remove_node("node2").unwrap();
     let report = cluster.repair().unwrap();
     assert_eq!((report.pairs.len(), report.compared.tombstones), (0, 0), "{report:?}");
     assert_sound(&mut cluster);
@@ -168,7 +168,7 @@ fn quorum_deletes_survive_faults() {
             for _ in 0..8 {
                 let key = format!("key{}", rng.below(40));
                 if rng.below(3) == 0 {
-                    if cluster.put(key.as_bytes(), b"again", &PLAIN).is_ok() {
+                    if cluster.put(key.as_bytes(), "again", &PLAIN).is_ok() {
                         deleted.remove(&key);
                     }
                 } else if cluster.delete(key.as_bytes(), &PLAIN).is_ok() {
@@ -185,7 +185,7 @@ fn quorum_deletes_survive_faults() {
                 cluster.add_node(&format!("node{joined}"), 1.0).unwrap();
             }
             if round == 4 {
-                cluster.remove_node("node1", false).unwrap();
+                cluster.remove_node("node1").unwrap();
             }
             if rng.below(2) == 0 {
                 cluster.repair().unwrap();
@@ -213,19 +213,19 @@ fn floor_spares_partitioned_nodes_writes() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 60);
     let others = (1..5).map(|number| format!("node{number}")).collect();
-    cluster.partition(&[vec!["node5".to_owned()], others], false).unwrap();
+    cluster.partition(&[vec!["node5".to_owned()], others]).unwrap();
     cluster.advance(Duration::from_secs(5));
 
     let alone = RequestOptions { via: Some("node5".to_owned()), ..at(Level::One) };
     let is_stored = |number: &u32, cluster: &mut kvsim::Cluster| {
-        cluster.put(format!("alone{number}").as_bytes(), b"stored", &alone).is_ok()
+        cluster.put(format!("alone{number}"), "stored", &alone).is_ok()
     };
     let stored: Vec<u32> = (0..60).filter(|number| is_stored(number, &mut cluster)).collect();
     assert!(stored.len() > 20);
 
     let others = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
     for number in 0..60 {
-        let _ = cluster.delete(format!("key{number}").as_bytes(), &others);
+        let _ = cluster.delete(format!("key{number}"), &others);
     }
     cluster.add_node("node6", 1.0).unwrap();
     cluster.advance(Duration::from_secs(150));
@@ -234,7 +234,7 @@ fn floor_spares_partitioned_nodes_writes() {
     cluster.repair().unwrap();
 
     for number in stored {
-        let read = cluster.get(format!("alone{number}").as_bytes(), &at(Level::All)).unwrap();
+        let read = cluster.get(format!("alone{number}"), &at(Level::All)).unwrap();
         assert_eq!(read.value.as_deref(), Some(&b"stored"[..]), "alone{number}");
     }
     assert_sound(&mut cluster);
@@ -245,11 +245,11 @@ fn floor_spares_partitioned_nodes_writes() {
 #[test]
 fn indeterminate_delete_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.put(b"key", b"value", &PLAIN).unwrap();
+    cluster.put("key", "value", &PLAIN).unwrap();
     for node in ["node2", "node3"] {
         cluster.set_disk(node, Some(DiskFault::Full)).unwrap();
     }
-    assert!(matches!(cluster.delete(b"key", &PLAIN), Err(Error::ReplicaDisks { .. })));
+    assert!(matches!(cluster.delete("key", &PLAIN), Err(Error::ReplicaDisks { .. })));
 
     cluster.heal(HealScope::All);
     for node in ["node2", "node3"] {
@@ -259,7 +259,7 @@ fn indeterminate_delete_is_not_data_loss() {
     cluster.repair().unwrap();
     cluster.repair().unwrap();
     assert_sound(&mut cluster);
-    assert_eq!(cluster.get(b"key", &PLAIN).unwrap().value, None);
+    assert_eq!(cluster.get("key", &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);
 }
 
@@ -267,13 +267,13 @@ fn indeterminate_delete_is_not_data_loss() {
 #[test]
 fn indeterminate_clear_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.put(b"key", b"value", &PLAIN).unwrap();
+    cluster.put("key", "value", &PLAIN).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.drop_messages(99.0);
     let cleared = cluster.clear_data();
     cluster.heal(HealScope::All);
     cluster.advance(Duration::from_secs(30));
-    let is_there = cluster.get(b"key", &PLAIN).unwrap().value.is_some();
+    let is_there = cluster.get("key", &PLAIN).unwrap().value.is_some();
     assert!(cleared.is_err() || !is_there);
     assert_sound(&mut cluster);
 }
@@ -307,7 +307,7 @@ fn miss_large_values(cluster: &mut kvsim::Cluster) {
     cluster.kill("node3").unwrap();
     let through = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
     for number in 0..20 {
-        cluster.put(format!("key{number}").as_bytes(), &[b'x'; 1_000], &through).unwrap();
+        cluster.put(format!("key{number}"), [b'x'; 1_000], &through).unwrap();
     }
     cluster.kill("node1").unwrap();
     cluster.restart("node1").unwrap();
@@ -320,9 +320,9 @@ fn expiring_while_one_is_down() -> kvsim::Cluster {
     let mut cluster = cluster_of(3, small(1));
     let expiring = RequestOptions { ttl: Some(Duration::from_secs(600).into()), ..at(Level::All) };
     for key in 0..40 {
-        cluster.put(&[key], &[key; 10_000], &expiring).unwrap();
+        cluster.put([key], [key; 10_000], &expiring).unwrap();
     }
-    cluster.put(b"lasting", b"1", &at(Level::All)).unwrap();
+    cluster.put("lasting", "1", &at(Level::All)).unwrap();
     cluster.kill("node3").unwrap();
     cluster
 }
@@ -336,13 +336,13 @@ fn expired_values_free_their_bytes_during_outage() {
     let note = "tombstones are waiting for node3, because none is purged until every node is up \
                 or removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
-    assert_eq!(cluster.get(&[7], &PLAIN).unwrap().value, None);
+    assert_eq!(cluster.get([7], &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);
 
     cluster.restart("node3").unwrap();
     cluster.advance(Duration::from_secs(5));
     cluster.repair().unwrap();
-    assert_eq!(cluster.get(&[7], &at(Level::All)).unwrap().value, None);
+    assert_eq!(cluster.get([7], &at(Level::All)).unwrap().value, None);
     assert_eq!((cluster.inspect().count(), cluster.inspect().stats().notes), (1, Vec::new()));
     assert_sound(&mut cluster);
 }

@@ -147,7 +147,7 @@ fn dead_coordinator_blocks_no_reader() {
 fn listing_shows_no_half_commit() {
     let stopped = (0..).step_by(3).map_while(|events| {
         let mut cluster = cluster_of(3, small(1));
-        cluster.put(b"account0", b"100", &RequestOptions::default()).unwrap();
+        cluster.put("account0", "100", &RequestOptions::default()).unwrap();
         let mut rename = set(&[(1, 100)]);
         rename.writes.insert(account(0), KeyWrite::DELETE);
         let id = cluster.start(request(rename, Some("node1"))).unwrap();
@@ -226,7 +226,7 @@ fn readers_spare_a_slow_commit() {
     let id = cluster.start(checked_transfer()).unwrap();
     let mut answer = None;
     while answer.is_none() {
-        cluster.start_get(b"account0", &RequestOptions::default()).unwrap();
+        cluster.start_get("account0", &RequestOptions::default()).unwrap();
         cluster.advance(Duration::from_millis(100));
         answer = cluster.clients().poll(id);
     }

@@ -33,7 +33,7 @@ fn trap_fires_once_on_nth_message() {
         let mut options = at(Level::All);
         options.via = Some("node1".to_owned());
         let took = [b"a", b"b", b"c"]
-            .map(|key| cluster.put(key, b"1", &options).unwrap().took.as_micros() / 10_000);
+            .map(|key| cluster.put(key, "1", &options).unwrap().took.as_micros() / 10_000);
         assert_eq!(took, [0, tens_of_ms, 0], "{effect:?}");
         assert_sound(&mut cluster);
     }
@@ -43,7 +43,7 @@ fn trap_fires_once_on_nth_message() {
 fn rare_branches_create_hints_without_faults() {
     for rare_branches in [false, true] {
         let mut cluster = cluster_with(3, TestOptions { rare_branches, ..TestOptions::default() });
-        (0..100).for_each(|key| drop(cluster.put(&[key], b"1", &at(Level::One)).unwrap()));
+        (0..100).for_each(|key| drop(cluster.put([key], "1", &at(Level::One)).unwrap()));
         cluster.advance(Duration::from_secs(2));
         assert_eq!(cluster.probes().contains_key(&Probe::HintDelivered), rare_branches);
         assert_sound(&mut cluster);
@@ -55,7 +55,7 @@ fn clock_step_does_not_delay_sync() {
     let mut cluster = cluster_of(1, small(1));
     cluster.advance_part(Time::after_start(Duration::SECOND));
     for (key, skew) in [(b"a", 0), (b"b", -50_000)] {
-        cluster.put(key, b"1", &at(Level::One)).unwrap();
+        cluster.put(key, "1", &at(Level::One)).unwrap();
         cluster.skew("node1", skew).unwrap();
         cluster.advance_part(cluster.now() + Duration::from_millis(110));
     }
@@ -71,7 +71,7 @@ fn lost_voter_commit_allows_no_election() {
         cluster.inject(kill_at(node, KillStage::Settled, true)).unwrap();
     }
     cluster.kill("node2").unwrap();
-    cluster.start_remove_node("node2", true).unwrap();
+    cluster.start_force_remove_node("node2").unwrap();
     cluster.advance(Duration::SECOND);
     drop(cluster.restart("node1"));
     cluster.advance(Duration::from_secs(20));
@@ -101,9 +101,9 @@ fn new_owner_refuses_put_below_floor() {
         let keys = (0..20).map(|number| format!("key{number}").into_bytes());
         keys.clone().for_each(|key| drop(cluster.delete(&key, &via).unwrap()));
 
-        cluster.partition(&[vec!["node2".to_owned()], vec!["node1".to_owned()]], true).unwrap();
+        cluster.partition_one_way(&["node2"], &["node1"]).unwrap();
         let puts: Vec<_> =
-            keys.map(|key| (cluster.start_put(&key, b"late", &via).unwrap(), key)).collect();
+            keys.map(|key| (cluster.start_put(&key, "late", &via).unwrap(), key)).collect();
         cluster.advance(Duration::from_millis(2));
         cluster.heal(HealScope::Network);
         cluster.repair().unwrap();

@@ -27,7 +27,7 @@ fn request(change: KeyChange, via: Option<String>) -> KeyRequest {
 }
 
 fn counter(cluster: &mut Cluster) -> u64 {
-    let value = cluster.get(b"counter", &RequestOptions::default()).unwrap().value.unwrap();
+    let value = cluster.get("counter", &RequestOptions::default()).unwrap().value.unwrap();
     str::from_utf8(&value).unwrap().parse().unwrap()
 }
 

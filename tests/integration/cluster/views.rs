@@ -35,9 +35,7 @@ fn state(report: &MembersReport, member: &str, observer: &str) -> MemberState {
 /// Two nodes on one side, three on the other.
 fn cut(cluster: &mut Cluster) {
     let side = |nodes: &[&str]| nodes.iter().map(|node| (*node).to_owned()).collect::<Vec<_>>();
-    cluster
-        .partition(&[side(&["node1", "node2"]), side(&["node3", "node4", "node5"])], false)
-        .unwrap();
+    cluster.partition(&[side(&["node1", "node2"]), side(&["node3", "node4", "node5"])]).unwrap();
 }
 
 fn death_bound() -> Duration {
@@ -94,7 +92,7 @@ fn lost_majority_reports_cause_and_remedy() {
     assert!(hint.starts_with("run `restart node1; "), "{hint}");
     assert!(hint.contains("`removenode node1 node2 node3 --force`"), "{hint}");
 
-    cluster.remove_nodes(&["node1", "node2", "node3"], true).unwrap();
+    cluster.force_remove_nodes(&["node1", "node2", "node3"]).unwrap();
     cluster.advance(ELECTION_BOUND);
     assert!(cluster.inspect().leader().leader.is_some(), "what it said helps");
 
@@ -231,7 +229,7 @@ fn minority_side_reports_no_leader() {
     let others: Vec<String> =
         cluster.members().into_iter().filter(|node| *node != leader).collect();
     let with = vec![leader.clone(), others[0].clone()];
-    cluster.partition(&[with.clone(), others[1..].to_vec()], false).unwrap();
+    cluster.partition(&[with.clone(), others[1..].to_vec()]).unwrap();
     cluster.advance(death_bound());
     let believed = cluster.members_report(None).unwrap().leaders;
     for belief in believed.iter().filter(|belief| with.contains(&belief.node)) {
@@ -247,14 +245,12 @@ fn minority_side_reports_no_leader() {
 #[test]
 fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
-    cluster.start_remove_node("node5", false).unwrap();
+    cluster.start_remove_node("node5").unwrap();
     while cluster.inspect().ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
 
-    cluster
-        .partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false)
-        .unwrap();
+    cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])]).unwrap();
     cluster.advance(Duration::from_secs(10));
     assert!(!cluster.members().contains(&"node5".to_owned()));
 
@@ -286,7 +282,7 @@ fn views_agree_on_a_node_that_cannot_refute() {
     let mut cluster = settled(1);
     cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
     let sides = [names(&["node1", "node5"]), names(&["node2", "node3", "node4"])];
-    cluster.partition(&sides, false).unwrap();
+    cluster.partition(&sides).unwrap();
     cluster.advance(Duration::from_secs(6));
 
     cluster.heal(HealScope::All);

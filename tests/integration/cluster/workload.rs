@@ -144,9 +144,7 @@ impl TestClients {
             None
         };
         let started = match written {
-            Some(value) => {
-                cluster.start_put(key.as_bytes(), value.to_string().as_bytes(), &options)
-            }
+            Some(value) => cluster.start_put(key.as_bytes(), value.to_string(), &options),
             None => cluster.start_get(key.as_bytes(), &options),
         };
         match started {

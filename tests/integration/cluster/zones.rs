@@ -73,7 +73,7 @@ fn forced_removal_keeps_voters_spread() {
         for node in dead {
             cluster.kill(node).unwrap();
         }
-        cluster.remove_nodes(dead, true).unwrap();
+        cluster.force_remove_nodes(dead).unwrap();
         assert_eq!(voters(&cluster), expected, "without {dead:?}");
         fill(&mut cluster, 20);
         assert_survives_each_zone(&mut cluster, 20);

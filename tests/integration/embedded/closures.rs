@@ -15,10 +15,12 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Returns a store in which `text` is `abc`.
 fn store() -> KeyValueStore {
-    let store = KeyValueStore::builder().vnodes(4).max_value(8).build().unwrap();
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name).unwrap();
-    }
+    let store = KeyValueStore::builder()
+        .vnodes(4)
+        .max_value(8)
+        .servers(["node1", "node2", "node3"])
+        .build()
+        .unwrap();
     store.set("text", "abc").unwrap();
     store
 }

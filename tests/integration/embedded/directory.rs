@@ -27,6 +27,44 @@ fn names(path: &Path) -> Vec<String> {
 }
 
 #[test]
+fn builder_adds_only_missing_servers() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = |names: &[&str]| {
+        KeyValueStore::builder().directory(directory.path()).replicas(1).servers(names).build()
+    };
+    let store = open(&["b", "a"]).unwrap();
+    store.set_many((0..100).map(|key| (format!("key{key}"), "x"))).unwrap();
+    drop(store);
+
+    assert_eq!(open(&["a", "b"]).unwrap().servers(), ["a", "b"]);
+    assert_eq!(open(&[]).unwrap().servers(), ["a", "b"]);
+    assert_eq!(code(open(&["A"])), "KV-E134");
+
+    let store = open(&["b", "c"]).unwrap();
+    assert_eq!(store.servers(), ["a", "b", "c"]);
+    assert_eq!(store.len(), 100);
+    assert!(!store.keys_for_server("c").unwrap().is_empty());
+}
+
+#[test]
+fn bad_server_names_create_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = || KeyValueStore::builder().directory(directory.path().join("store"));
+    for (second, expected) in [
+        ("a", "KV-E134"),
+        ("A", "KV-E134"),
+        ("", "KV-E132"),
+        ("../b", "KV-E132"),
+        ("aux", "KV-E132"),
+    ] {
+        assert_eq!(code(builder().servers(["a", second]).build()), expected, "{second}");
+    }
+    let too_many = (0..1_025).map(|number| format!("node{number}"));
+    assert_eq!(code(builder().servers(too_many).build()), "KV-E401");
+    assert!(names(directory.path()).is_empty());
+}
+
+#[test]
 fn latest_writes_survive_reopen() {
     for policy in [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never] {
         let directory = tempfile::tempdir().unwrap();
@@ -135,10 +173,7 @@ fn directory_keeps_vnodes_and_replicas() {
     assert_eq!(code(builder().vnodes(9).build()), "KV-E140");
     assert_eq!(code(builder().replicas(3).build()), "KV-E140");
 
-    let store = builder().build().unwrap();
-    for name in ["node2", "node3"] {
-        store.add_server(name).unwrap();
-    }
+    let store = builder().servers(["node2", "node3"]).build().unwrap();
     assert_eq!(store.servers_for_key("apple").unwrap().len(), 2);
     assert!(store.stats().servers.iter().all(|server| server.vnodes == 8));
 
@@ -227,10 +262,12 @@ fn wiped_log_is_refused_until_restored() {
 #[test]
 fn missing_log_is_refused_on_every_open() {
     let directory = tempfile::tempdir().unwrap();
-    let store = KeyValueStore::builder().directory(directory.path()).replicas(1).build().unwrap();
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name).unwrap();
-    }
+    let store = KeyValueStore::builder()
+        .directory(directory.path())
+        .replicas(1)
+        .servers(["node1", "node2", "node3"])
+        .build()
+        .unwrap();
     drop(store);
     let log = directory.path().join("node2/00000000000000000001.wal");
     fs::remove_file(log).unwrap();

@@ -105,9 +105,9 @@ fn load_and_kill(directory: &Path, round: u64, moment: usize) -> usize {
 }
 
 fn open(directory: &Path) -> KeyValueStore {
-    let store = KeyValueStore::builder().directory(directory).build().unwrap();
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name).unwrap();
-    }
-    store
+    KeyValueStore::builder()
+        .directory(directory)
+        .servers(["node1", "node2", "node3"])
+        .build()
+        .unwrap()
 }

@@ -6,10 +6,7 @@ use std::time::Duration;
 use kvsim::{Error, KeyValueStore};
 
 fn store() -> Result<KeyValueStore, Error> {
-    let store = KeyValueStore::new();
-    for name in ["node1", "node2", "node3"] {
-        store.add_server(name)?;
-    }
+    let store = KeyValueStore::builder().servers(["node1", "node2", "node3"]).build()?;
     store.set_many((0..LASTING).map(|i| (format!("user{i}"), "here")))?;
     Ok(store)
 }

@@ -152,9 +152,5 @@ fn removes_write_tombstone_at_consistency_one() {
 }
 
 fn store() -> KeyValueStore {
-    let store = KeyValueStore::new();
-    for name in ["node1", "node2", "node3", "node4"] {
-        store.add_server(name).unwrap();
-    }
-    store
+    KeyValueStore::builder().servers(["node1", "node2", "node3", "node4"]).build().unwrap()
 }

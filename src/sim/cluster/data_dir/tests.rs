@@ -29,7 +29,7 @@ fn live(disk: Arc<dyn Disk>, look: &dyn Fn(&mut Cluster, &str)) -> Result<(), Er
         look(&mut cluster, name);
     }
     for name in ["a", "b"] {
-        cluster.remove_node(name, false)?;
+        cluster.remove_node(name)?;
     }
     look(&mut cluster, "empty again");
     cluster.add_node("a", 1.0).map(|_| ())
@@ -120,9 +120,8 @@ fn sessions_share_no_run_or_counter() {
             Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
         for _ in 0..2 {
             cluster.advance(Duration::SECOND);
-            counters.insert(
-                cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter,
-            );
+            counters
+                .insert(cluster.put("key", "value", &Default::default()).unwrap().version.counter);
             runs.extend(cluster.world.hosts.processes().map(|(_, process)| process.node.run().0));
             cluster.kill("node1").unwrap();
             cluster.restart("node1").unwrap();

@@ -120,7 +120,7 @@ fn put(
     ttl: Option<Duration>,
 ) -> Result<(), Error> {
     let options = RequestOptions { ttl: ttl.map(Into::into), ..RequestOptions::default() };
-    numbers.try_for_each(|number| cluster.put(&key(number), b"1", &options).map(drop))
+    numbers.try_for_each(|number| cluster.put(key(number), "1", &options).map(drop))
 }
 
 fn start_clients(cluster: &mut Cluster, keys: u64) -> Result<(), Error> {
@@ -148,7 +148,7 @@ fn recording_of_a_long_script_is_true_at_each_moment() {
 fn recording_is_true_at_each_moment_of_load_faults_and_ring_changes() {
     let mut session = Session::new();
     let delete = |cluster: &mut Cluster, number| {
-        cluster.delete(&key(number), &RequestOptions::default()).map(drop)
+        cluster.delete(key(number), &RequestOptions::default()).map(drop)
     };
     session.run_and_watch(|cluster| put(cluster, 0..200, None));
     session.run_and_watch(|cluster| start_clients(cluster, 150));
@@ -164,7 +164,7 @@ fn recording_is_true_at_each_moment_of_load_faults_and_ring_changes() {
         cluster.power_loss("node1").and_then(|()| cluster.restart("node1"))
     });
     session.run_and_watch(|cluster| {
-        cluster.remove_node("node3", false).and_then(|_| cluster.add_node("node3", 1.0))
+        cluster.remove_node("node3").and_then(|_| cluster.add_node("node3", 1.0))
     });
 
     // By then the tombstones can go.

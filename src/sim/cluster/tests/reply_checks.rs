@@ -32,7 +32,7 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 fn detects_stale_quorum_read() {
     let mut cluster = cluster();
     cluster.advance(Duration::SECOND);
-    cluster.put(b"3", b"value", &RequestOptions::default()).unwrap();
+    cluster.put("3", "value", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
         cluster.observers.checkers.values.on_request(9_999, &key, Level::Quorum);
@@ -61,13 +61,13 @@ fn detects_stale_quorum_read() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster), ["KV-3", "KV-3"]);
 
-    cluster.delete(b"3", &RequestOptions::default()).unwrap();
+    cluster.delete("3", &RequestOptions::default()).unwrap();
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
 
     // A read that begins after a deletion and ends after the next put may have come between them.
     cluster.observers.checkers.values.on_request(9_999, &key, Level::Quorum);
-    cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
+    cluster.put("3", "again", &RequestOptions::default()).unwrap();
     cluster.observers.checkers.on_found(
         &cluster.world,
         OperationId(9_999),

@@ -40,7 +40,7 @@ fn cluster_with(config: ClusterConfig, backing: Backing) -> Cluster {
     }
     let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
     for key in 0..20 {
-        cluster.put(key.to_string().as_bytes(), b"value", &all).unwrap();
+        cluster.put(key.to_string(), "value", &all).unwrap();
     }
     assert_eq!(cluster.check().violations, []);
     cluster
@@ -138,7 +138,7 @@ fn detects_value_with_wrong_version() {
 fn detects_resurrected_key() {
     let mut cluster = cluster();
     cluster
-        .delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() })
+        .delete("7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() })
         .unwrap();
     let old = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
 
@@ -294,7 +294,7 @@ fn staged_writes_are_not_reported_missing() {
     let mut cluster = on_files(root.path(), 1);
     let options = RequestOptions::default();
     for key in 0..20 {
-        cluster.start_put(key.to_string().as_bytes(), b"another", &options).unwrap();
+        cluster.start_put(key.to_string(), "another", &options).unwrap();
         cluster.step();
     }
     assert_eq!(cluster.check().violations, []);
@@ -465,7 +465,7 @@ fn detects_divergence_after_repair() {
     assert_eq!(found(&mut cluster), Vec::<String>::new());
     write_behind(&mut cluster, "second");
     assert_eq!(found(&mut cluster), ["REP-2"]);
-    cluster.put(b"7", b"third", &RequestOptions::default()).unwrap();
+    cluster.put("7", "third", &RequestOptions::default()).unwrap();
     write_behind(&mut cluster, "fourth");
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a client wrote since");
 }
@@ -526,7 +526,7 @@ fn aborted_joiner_is_not_holder() {
         assert!(cluster.step());
     }
     // The leader cannot reach the joiner, and gives up 500 ms after the put.
-    cluster.partition(&[vec!["node1"], vec!["joiner"]], true).unwrap();
+    cluster.partition_one_way(&["node1"], &["joiner"]).unwrap();
     cluster.advance(SILENCE_TIMEOUT - Duration::from_millis(500));
     let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
@@ -540,9 +540,9 @@ fn aborted_joiner_is_not_holder() {
         .unwrap();
 
     let options = RequestOptions { via: Some("node2".to_owned()), ..RequestOptions::default() };
-    cluster.put(b"a", b"1", &options).unwrap();
+    cluster.put("a", "1", &options).unwrap();
     cluster.advance(Duration::from_millis(2));
-    assert!(matches!(cluster.peek("joiner", b"a"), Some(Some(_))));
+    assert!(matches!(cluster.peek("joiner", "a"), Some(Some(_))));
     cluster.advance(Duration::from_millis(700));
     assert_eq!(cluster.world.topology.stage(), None);
     cluster.advance(Duration::from_secs(3));
@@ -560,7 +560,7 @@ fn detects_skew_loss_without_skew() {
         let via =
             |name: &str| RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() };
 
-        cluster.put(b"7", b"early", &via("a")).unwrap();
+        cluster.put("7", "early", &via("a")).unwrap();
         cluster.skew("a", 0).unwrap();
         assert_eq!(
             cluster.world.faults.clocks_right_since(),
@@ -571,7 +571,7 @@ fn detects_skew_loss_without_skew() {
             cluster.world.faults.skew_effects_end = cluster.now();
         }
         for name in ["b", "c"] {
-            cluster.put(b"7", b"late", &via(name)).unwrap();
+            cluster.put("7", "late", &via(name)).unwrap();
         }
 
         assert!(cluster.observers.checkers.acks.anomalies.lost_to_skew.count > 0);
@@ -590,12 +590,12 @@ fn clears_prolong_a_skew() {
     let via =
         |name: &str| RequestOptions { via: Some(name.to_owned()), ..RequestOptions::default() };
     cluster.skew("a", 1_000_000).unwrap();
-    cluster.put(b"7", b"early", &via("a")).unwrap();
+    cluster.put("7", "early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();
     (0..2).for_each(|_| _ = cluster.clear_data().unwrap());
     cluster.advance(Duration::from_millis(1_600));
     for name in ["c", "b", "a"] {
-        cluster.put(b"7", name.as_bytes(), &via(name)).unwrap();
+        cluster.put("7", name.as_bytes(), &via(name)).unwrap();
     }
 
     assert!(cluster.world.faults.clocks_right_since() < cluster.now());

@@ -528,7 +528,7 @@ fn restart_without_waiting_replays_a_long_log() {
     let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     for number in 0..10_100_u32 {
-        cluster.put(&number.to_le_bytes(), b"", &Default::default()).unwrap();
+        cluster.put(number.to_le_bytes(), "", &Default::default()).unwrap();
     }
     cluster.kill("node1").unwrap();
     drop(cluster.without_waiting(|cluster| cluster.restart("node1")));

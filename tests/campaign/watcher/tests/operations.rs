@@ -32,9 +32,9 @@ fn decided(
 
     let options = RequestOptions { via: Some("a".to_owned()), ..RequestOptions::default() };
     match op {
-        ClientOp::Put { value, .. } => _ = cluster.put(b"1", &value.unwrap(), &options).unwrap(),
-        ClientOp::Get => _ = cluster.get(b"1", &options).unwrap(),
-        ClientOp::Delete => _ = cluster.delete(b"1", &options).unwrap(),
+        ClientOp::Put { value, .. } => _ = cluster.put("1", value.unwrap(), &options).unwrap(),
+        ClientOp::Get => _ = cluster.get("1", &options).unwrap(),
+        ClientOp::Delete => _ = cluster.delete("1", &options).unwrap(),
         ClientOp::Change { .. } | ClientOp::Transaction(_) => unreachable!("no test asks for that"),
     }
 
@@ -235,9 +235,7 @@ fn short_fault_excuses_no_timeout() {
     };
 
     let cut: fn(&mut Cluster) = |cluster| {
-        cluster
-            .partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false)
-            .unwrap();
+        cluster.partition(&[vec!["a"], vec!["b", "c"]]).unwrap();
     };
     assert_eq!(
         [400_000, 600_000].map(|lasts| is_excused(cut, Duration::from_micros(lasts))),
@@ -289,7 +287,7 @@ fn late_answers_excuse_only_resends() {
         }
         cluster.advance(Duration::from_millis(1));
         if is_cut {
-            cluster.partition(&[vec!["a"], vec!["b", "c"]], false).unwrap();
+            cluster.partition(&[vec!["a"], vec!["b", "c"]]).unwrap();
         }
         let started = cluster.now();
         cluster.advance(Duration::from_millis(400));

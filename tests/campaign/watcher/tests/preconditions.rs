@@ -546,13 +546,13 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
 /// Leaves `keeper` with a hint for node A, which it believes alive.
 fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
     let name = cluster.world_view().hosts.name(keeper);
-    cluster.partition(&[vec![name.clone()], vec!["a".to_owned()]], false).unwrap();
+    cluster.partition(&[vec![name.clone()], vec!["a".to_owned()]]).unwrap();
     let options = RequestOptions {
         level: Some(Level::One),
         via: Some(name.clone()),
         ..RequestOptions::default()
     };
-    cluster.put(key.bytes(), b"again", &options).unwrap();
+    cluster.put(key.bytes(), "again", &options).unwrap();
     while cluster.world_view().hosts.process(keeper).unwrap().node.hints().counts().pending == 0 {
         assert!(cluster.step());
     }

@@ -9,7 +9,7 @@ fn two_nodes() -> Cluster {
     let config = ClusterConfig { nodes: 2, vnodes: 4, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.watch(true);
-    cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
+    cluster.put("a", "1", &RequestOptions::default()).unwrap();
     cluster.advance(Duration::from_millis(200));
     cluster
 }
