@@ -1,20 +1,22 @@
 //! The keys and values of a benchmark.
 //!
-//! Keys are generated up front. The benchmark gives each write a number, its *round*, and the value
-//! follows from the key's number and the round. So a read can tell which write it has found:
+//! Keys are generated up front. The benchmark gives each write a number, its *generation*, and the
+//! value follows from the key's number and the generation. So a read can tell which write it has
+//! found:
 //!
 //! ```text
-//! | key number (4 bytes) | round (4 bytes) | a slice of the noise, selected by both numbers |
+//! | key number (4 bytes) | generation (4 bytes) | a slice of the noise, selected by both |
 //! ```
 //!
 //! The *noise* is one buffer of random bytes, so building a value costs one copy, and checking it
-//! one comparison. A value of less than 8 bytes has no room for the round, and is always the same.
+//! one comparison. A value of less than 8 bytes has no room for the generation, and is always the
+//! same.
 
 use kvsim_core::types::rng::{Rng, RngStreams};
 
 use super::flags::Settings;
 
-/// Keys by number, and their values by round.
+/// Keys by number, and their values by generation.
 #[derive(Debug)]
 pub struct Dataset {
     keys: Vec<[u8; KEY_BYTES]>,
@@ -57,51 +59,52 @@ impl Dataset {
         rng.below(u64::from(self.len())) as u32
     }
 
-    /// Replaces `value` by the value of a key in a round.
-    pub fn fill(&self, key: u32, round: u32, value: &mut Vec<u8>) {
-        let round = self.stored_round(round);
+    /// Replaces `value` by the value of a key in a generation.
+    pub fn fill(&self, key: u32, generation: u32, value: &mut Vec<u8>) {
+        let generation = self.stored_generation(generation);
         value.clear();
         value.extend(key.to_le_bytes());
-        value.extend(round.to_le_bytes());
-        value.extend(self.noise_of(key, round));
+        value.extend(generation.to_le_bytes());
+        value.extend(self.noise_of(key, generation));
         value.truncate(self.value_bytes);
     }
 
-    /// Returns the round of a value that was read, or an error if the key never had this value.
-    pub fn round(&self, key: u32, value: Option<&[u8]>) -> Result<u32, String> {
+    /// Returns the generation of a value that was read, or an error if the key never had this
+    /// value.
+    pub fn generation(&self, key: u32, value: Option<&[u8]>) -> Result<u32, String> {
         let Some(value) = value else {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
 
-        // Take the round from the header, then compare the value with the one of that round. A
-        // value that is shorter than the header has round 0.
+        // Take the generation from the header, then compare the value with the one of that
+        // generation. A value that is shorter than the header has generation 0.
         let (header, noise) = value.split_at(value.len().min(HEADER_BYTES));
-        let round = match *header {
+        let generation = match *header {
             [_, _, _, _, a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
             _ => 0,
         };
-        let expected_header = [key.to_le_bytes(), round.to_le_bytes()];
+        let expected_header = [key.to_le_bytes(), generation.to_le_bytes()];
         let was_written = value.len() == self.value_bytes
             && expected_header.as_flattened().starts_with(header)
-            && noise == self.noise_of(key, round);
+            && noise == self.noise_of(key, generation);
         if !was_written {
             return Err(format!(
                 "{} has a value that was not written",
                 String::from_utf8_lossy(self.key(key))
             ));
         }
-        Ok(round)
+        Ok(generation)
     }
 
-    /// Returns the round that a read finds after a write of `round`: the same one, or 0 if the
-    /// values are too short to hold a round.
-    pub fn stored_round(&self, round: u32) -> u32 {
-        if self.value_bytes < HEADER_BYTES { 0 } else { round }
+    /// Returns the generation that a read finds after a write of `generation`: the same one, or 0
+    /// if the values are too short to hold a generation.
+    pub fn stored_generation(&self, generation: u32) -> u32 {
+        if self.value_bytes < HEADER_BYTES { 0 } else { generation }
     }
 
-    /// Returns the bytes that follow the header in the value of a key in a round.
-    fn noise_of(&self, key: u32, round: u32) -> &[u8] {
-        let start = key.wrapping_add(round.wrapping_mul(31)) as usize % NOISE_OFFSETS;
+    /// Returns the bytes that follow the header in the value of a key in a generation.
+    fn noise_of(&self, key: u32, generation: u32) -> &[u8] {
+        let start = key.wrapping_add(generation.wrapping_mul(31)) as usize % NOISE_OFFSETS;
         &self.noise[start..start + self.value_bytes.saturating_sub(HEADER_BYTES)]
     }
 }
@@ -114,7 +117,7 @@ fn key(number: u32) -> [u8; KEY_BYTES] {
 }
 
 const KEY_BYTES: usize = 16;
-/// The size of the value header: key number and round.
+/// The size of the value header: key number and generation.
 const HEADER_BYTES: usize = 8;
 /// The number of offsets at which a value's slice of the noise can begin.
 const NOISE_OFFSETS: usize = 4_096;

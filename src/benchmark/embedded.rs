@@ -1,8 +1,9 @@
 //! The workloads of the embedded store: reads, writes and recovery, with real threads and real
 //! files.
 //!
-//! A value contains a number, its *round*, unless it is too short (see [`Dataset`]). The round
-//! tells a read which write it has found. Loading writes round 0, and later writes count up.
+//! A value contains a number, its *generation*, unless it is too short (see [`Dataset`]). The
+//! generation tells a read which write it has found. Loading writes generation 0, and later writes
+//! count up.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     store.sync()?;
     if workload.has_gets() {
         // Warm the caches, which writes alone may not fill.
-        read_all(&store, run, any_round)?;
+        read_all(&store, run, any_generation)?;
     }
 
     let mut workers = Vec::new();
@@ -54,8 +55,8 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     }
 
     if workload != BenchWorkload::Read {
-        // The threads write the same keys in no fixed order, so any round may be the last.
-        measured.failures.merge(read_all(&store, run, any_round)?);
+        // The threads write the same keys in no fixed order, so any generation may be the last.
+        measured.failures.merge(read_all(&store, run, any_generation)?);
     }
     Ok(measured)
 }
@@ -91,15 +92,18 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     measured.record(records, workers::now() - begin);
     store.skip_final_sync();
 
-    // Each pass over the keys wrote one round, and the last pass stopped before `next_key`. So 25
-    // puts on 10 keys leave keys 0 to 4 in round 2, and keys 5 to 9 in round 1.
+    // Each pass over the keys wrote one generation, and the last pass stopped before `next_key`. So
+    // 25 puts on 10 keys leave keys 0 to 4 in generation 2, and keys 5 to 9 in generation 1.
     let keys = u64::from(run.data.len());
-    let unfinished_round = puts / keys;
+    let unfinished_generation = puts / keys;
     let next_key = puts % keys;
-    measured.failures = read_all(&store, run, |key, round| {
-        let last_round =
-            if u64::from(key) < next_key { unfinished_round } else { unfinished_round - 1 };
-        round == run.data.stored_round(last_round as u32)
+    measured.failures = read_all(&store, run, |key, generation| {
+        let last_generation = if u64::from(key) < next_key {
+            unfinished_generation
+        } else {
+            unfinished_generation - 1
+        };
+        generation == run.data.stored_generation(last_generation as u32)
     })?;
     Ok(measured)
 }
@@ -179,14 +183,14 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
 }
 
 /// Performs the puts with these numbers. The puts cycle through the keys in order, and each pass
-/// writes the next round.
+/// writes the next generation.
 fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
     let keys = u64::from(data.len());
     let pairs = puts.map(|put| {
         let key = (put % keys) as u32;
-        let round = (put / keys) as u32;
+        let generation = (put / keys) as u32;
         let mut value = Vec::new();
-        data.fill(key, round, &mut value);
+        data.fill(key, generation, &mut value);
         (data.key(key), value)
     });
     Ok(store.set_many(pairs)?)
@@ -194,7 +198,7 @@ fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Resul
 
 /// Reads every key and counts those whose value was never written, or is outdated.
 ///
-/// `is_current` takes a key and the round of its value.
+/// `is_current` takes a key and the generation of its value.
 fn read_all(
     store: &KeyValueStore,
     run: &WorkloadRun,
@@ -209,8 +213,8 @@ fn read_all(
         let keys = first..run.data.len().min(first + BATCH_KEYS as u32);
         let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {
-            match run.data.round(key, value.as_deref()) {
-                Ok(round) if is_current(key, round) => {}
+            match run.data.generation(key, value.as_deref()) {
+                Ok(generation) if is_current(key, generation) => {}
                 Ok(_) => failures.add(|| format!("key {key} has an outdated value")),
                 Err(problem) => failures.add(|| problem),
             }
@@ -220,8 +224,8 @@ fn read_all(
     Ok(failures)
 }
 
-/// Lets [`read_all`] accept a valid value of any round.
-fn any_round(_key: u32, _round: u32) -> bool {
+/// Lets [`read_all`] accept a valid value of any generation.
+fn any_generation(_key: u32, _generation: u32) -> bool {
     true
 }
 
@@ -233,16 +237,16 @@ struct StoreWorker<'a> {
     rng: Rng,
     /// The value of the last write, kept to reuse its allocation.
     value: Vec<u8>,
-    /// The number of this thread's writes. Each write uses it as the round of its value.
+    /// The number of this thread's writes. Each write uses it as the generation of its value.
     write_count: u32,
 }
 
 impl StoreWorker<'_> {
-    /// Reads a random key, and returns the round of its value.
+    /// Reads a random key, and returns the generation of its value.
     fn read(&mut self) -> Result<u32, String> {
         let key = self.data.choose(&mut self.rng);
         let value = self.store.get_shared(self.data.key(key)).map_err(|error| error.to_string())?;
-        self.data.round(key, value.as_deref())
+        self.data.generation(key, value.as_deref())
     }
 
     /// Writes a new value to a random key.
@@ -258,11 +262,13 @@ impl Worker for StoreWorker<'_> {
     fn call(&mut self) -> Result<(), String> {
         match self.workload {
             BenchWorkload::Read => match self.read()? {
-                // Read-only workloads see only the preloaded round 0.
+                // Read-only workloads see only the preloaded generation 0.
                 0 => Ok(()),
-                round => Err(format!("a read returned write {round}, which never happened")),
+                generation => {
+                    Err(format!("a read returned write {generation}, which never happened"))
+                }
             },
-            // Other threads write too, so any round will do.
+            // Other threads write too, so any generation will do.
             BenchWorkload::Mixed if workers::flip_coin(&mut self.rng) => self.read().map(drop),
             _ => self.write(),
         }

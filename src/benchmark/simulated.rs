@@ -1,7 +1,7 @@
 //! The workloads of the simulated cluster. Like the prompt, each runs one cluster on one thread.
 //!
-//! A key's *round* counts its writes since loading, which is round 0. The [`Dataset`] derives each
-//! value from the key and the round, so a get can tell which write it has found.
+//! A key's *generation* counts its writes since loading, which is generation 0. The [`Dataset`]
+//! derives each value from the key and the generation, so a get can tell which write it has found.
 
 use std::sync::Arc;
 
@@ -31,14 +31,14 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
         Ok(())
     })?;
 
-    let rounds = vec![0; data.len() as usize];
+    let generations = vec![0; data.len() as usize];
     let mut client = Client {
         workload: run.workload,
         cluster,
         data,
         rng: data.order(0),
         value,
-        rounds,
+        generations,
         options,
     };
     if run.workload == BenchWorkload::Addnode {
@@ -90,8 +90,8 @@ struct Client<'a> {
     rng: Rng,
     /// The value of the last put, kept to reuse its allocation.
     value: Vec<u8>,
-    /// The round of each key's last write.
-    rounds: Vec<u32>,
+    /// The generation of each key's last write.
+    generations: Vec<u32>,
     options: RequestOptions,
 }
 
@@ -118,9 +118,9 @@ impl Client<'_> {
     }
 
     fn put(&mut self, key: u32) -> Result<(), Error> {
-        let round = &mut self.rounds[key as usize];
-        *round = round.wrapping_add(1);
-        self.data.fill(key, *round, &mut self.value);
+        let generation = &mut self.generations[key as usize];
+        *generation = generation.wrapping_add(1);
+        self.data.fill(key, *generation, &mut self.value);
         self.cluster.put(self.data.key(key), &self.value, &self.options).map(|_| ())
     }
 
@@ -130,12 +130,12 @@ impl Client<'_> {
             .cluster
             .get(self.data.key(key), &self.options)
             .map_err(|error| error.to_string())?;
-        let round = self.data.round(key, report.value.as_deref())?;
-        let written = self.data.stored_round(self.rounds[key as usize]);
-        if round == written {
+        let generation = self.data.generation(key, report.value.as_deref())?;
+        let written = self.data.stored_generation(self.generations[key as usize]);
+        if generation == written {
             Ok(())
         } else {
-            Err(format!("key {key} has the value of write {round} instead of write {written}"))
+            Err(format!("key {key} has the value of write {generation} instead of write {written}"))
         }
     }
 }
