@@ -29,9 +29,7 @@ pub use self::interrupt::CtrlC;
 use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
-use crate::command::grammar::{
-    DataCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
-};
+use crate::command::grammar::{HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand};
 use crate::command::numbers::counted_keys;
 use crate::command::{
     Command, CommandBackend, CommandError, CommandResult, ParsedCommand, RealCluster, Response,
@@ -219,16 +217,14 @@ impl dyn Session + '_ {
     /// Refuses `remove node2`. It would delete the key of that name, but the user may mean the
     /// node.
     fn check_not_ambiguous(&mut self, command: &Command, text: &str) -> Result<(), UsageError> {
-        let Command::Data(DataCommand::Write { key, .. }) = command else {
-            return Ok(());
-        };
         let first_word = text.split(' ').next().unwrap_or_default();
         if !first_word.eq_ignore_ascii_case("remove") {
             return Ok(());
         }
 
+        let keys = command.keys();
         let names = self.backend().node_names();
-        if let Some(name) = names.into_iter().find(|name| name.as_bytes() == key) {
+        if let Some(name) = names.into_iter().find(|name| keys.contains(&name.as_bytes())) {
             // Only a guest sees the servers, but may not break them.
             let is_guest = self.backend().servers().is_ok() && self.backend().faults().is_err();
             return Err(UsageError::NodeOrKey { name, is_guest });

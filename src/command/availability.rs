@@ -75,7 +75,7 @@ fn refused_form(parsed: &ParsedCommand) -> String {
             "`addnode` with `--weight`, `--zone` or `--via`"
         }
         Command::Operator(OperatorCommand::RemoveNode { .. }) => "`removenode` with several nodes",
-        Command::Fault(FaultCommand::KillRandom { .. }) => "`kill --random`",
+        Command::Fault(FaultCommand::OnRandomNodes { .. }) => "`kill --random`",
         // "`abort` is not available" would be wrong: it closes what a refused `begin` has opened.
         Command::Transaction(_) => "a transaction",
         _ => return format!("`{}`", parsed.spec.name),

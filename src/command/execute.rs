@@ -14,24 +14,21 @@ use kvsim_core::types::{
 use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode,
-    Explanation, Fault, Inspection, KeyAction, KeyCount, KeyRequest, KillStage, MetricsView,
-    OpReport, RequestOptions, RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
+    AdminCommand, Backend, ClientsOptions, ClientsReport, Diagnostic, Error, Explanation,
+    Inspection, KeyAction, KeyCount, KeyRequest, MetricsView, OpReport, RequestOptions,
+    RequestSender, RingReport, Servers, StoppedRequest, WriteReport,
 };
 
 use super::bulk::{get, put};
 use super::files::{self, OpenFn};
-use super::grammar::{
-    BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, SimulatorCommand,
-};
+use super::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SimulatorCommand};
 use super::numbers::{clock, counted};
 use super::response::{
     KeyResult, Milestone, ProgressFn, PutResponse, SettingChange, StoreResponse,
 };
 use super::settings::{Override, SETTINGS};
 use super::{
-    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, latency, transaction,
-    zone,
+    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, faults, transaction,
 };
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
@@ -111,9 +108,14 @@ fn dispatch(
         },
         Command::Bulk(command) => access_in_bulk(backend, command, open_input, progress),
         Command::Transaction(command) => transaction::control(backend, command),
+        Command::Inspect(InspectCommand::KeysOn { name })
+            if !backend.node_names().contains(&name) =>
+        {
+            Err(not_a_node(name).into())
+        }
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
-        Command::Fault(command) => change_fault(backend, command, open_input),
+        Command::Fault(command) => faults::execute(backend, command, open_input),
         Command::Simulator(command) => match backend.simulator() {
             Some(cluster) => simulate(cluster, command, progress),
             None => {
@@ -125,13 +127,24 @@ fn dispatch(
     }
 }
 
+/// Returns the error for `keys WORD` if the word is no node. It is probably meant as a prefix.
+fn not_a_node(name: String) -> Diagnostic {
+    let hint = format!("use `keys {name}*` for the keys with this prefix, or see `nodes`");
+    Error::UnknownNode { label: name, known: Vec::new() }.diagnostic().hint(hint)
+}
+
 /// Returns the tag for the command's requests, or `None` if a request alone determines how its
 /// reply is shown. For example, `exists` sends a get, but does not print the value.
 fn sender_of(command: &Command) -> Option<RequestSender> {
     match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
         Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
-        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. })
+        Command::Data(
+            DataCommand::Ttl { .. }
+            | DataCommand::GetMany { .. }
+            | DataCommand::PutMany { .. }
+            | DataCommand::DeleteMany { .. },
+        )
         | Command::Bulk(_) => Some(RequestSender::ManyKeys),
         _ => None,
     }
@@ -207,12 +220,26 @@ fn access_keys(backend: &mut dyn CommandBackend, command: DataCommand) -> Result
             Response::Get { read: get(backend, &key, &options)?, quiet }
         }
         DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
+        DataCommand::Ttl { key, options } => {
+            // A real store reports a TTL only in a batch.
+            let request = KeyRequest::new(&key, KeyAction::Get, &options)?;
+            let reply = backend.call_batch(vec![request]).pop();
+            Response::Ttl(reply.expect("the first request of a batch gets a reply")?.into_read())
+        }
         DataCommand::Write { key, action, options } => {
             let request = KeyRequest::new(&key, action.clone(), &options)?;
             let report = backend.call(request)?.into_written();
             write_response(&action, report, reported_ttl(backend, &options))
         }
-        DataCommand::GetMany { keys, options } => get_many(backend, keys, &options)?,
+        DataCommand::GetMany { keys, options } => {
+            Response::GetMany(each_key(backend, keys, |backend, key| get(backend, key, &options))?)
+        }
+        DataCommand::DeleteMany { keys, options } => {
+            Response::DeleteMany(each_key(backend, keys, |backend, key| {
+                let request = KeyRequest::new(key, KeyAction::Delete, &options)?;
+                Ok(backend.call(request)?.into_written())
+            })?)
+        }
         DataCommand::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
     })
 }
@@ -232,8 +259,9 @@ fn access_in_bulk(
         BulkCommand::Dump { path, format, options } => {
             bulk::dump(backend, &path, format, &options, progress)
         }
-        BulkCommand::Keys => {
-            let scanned = backend.scan()?;
+        BulkCommand::Keys { prefix } => {
+            let mut scanned = backend.scan()?;
+            scanned.found.retain(|key| key.starts_with(&prefix));
             let notes = bulk::scan_notes(&scanned);
             let (keys, client_keys) = bulk::without_client_keys(scanned.found);
             Ok(Response::Keys { keys, client_keys, notes })
@@ -263,12 +291,7 @@ fn operate(
         OperatorCommand::RemoveNode { names, force } => {
             administer(backend, AdminCommand::RemoveNodes { names, force }, progress)
         }
-        OperatorCommand::Restart { name } if let Some(zone) = zone::named_by(&name) => {
-            Ok(zone::restart(backend, zone, progress)?)
-        }
-        OperatorCommand::Restart { name } => {
-            administer(backend, AdminCommand::Restart { name }, progress)
-        }
+        OperatorCommand::Restart { words } => faults::restart(backend, words, progress),
         OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
         OperatorCommand::ClearData { confirmed: true } => {
             administer(backend, AdminCommand::ClearData, progress)
@@ -526,137 +549,6 @@ fn configure(cluster: &mut Cluster, change: &Override) -> Result<Response, Comma
     Ok(Response::Configured(report))
 }
 
-/// Turns a fault on or off.
-fn change_fault(
-    backend: &mut dyn CommandBackend,
-    command: FaultCommand,
-    open_input: OpenFn<'_>,
-) -> Result<Response, CommandError> {
-    // Check for fault support before opening a latency file.
-    backend.faults()?;
-
-    let fault = match command {
-        FaultCommand::Heal { scope } => {
-            return Ok(Response::Healed(backend.faults()?.heal_faults(scope)));
-        }
-        FaultCommand::Resume { name } => return Ok(resume(backend, name)?),
-        FaultCommand::Kill { name, at, power_loss } if let Some(zone) = zone::named_by(&name) => {
-            let kill_node =
-                |backend: &mut dyn CommandBackend, name| kill(backend, name, at, power_loss);
-            return Ok(zone::kill(backend, zone, kill_node)?);
-        }
-        FaultCommand::Kill { name, at, power_loss } => {
-            return Ok(kill(backend, name, at, power_loss)?);
-        }
-        FaultCommand::KillRandom { count, at, power_loss } => {
-            let names = draw_running_nodes(backend, count)?;
-            let kill_node =
-                |backend: &mut dyn CommandBackend, name| kill(backend, name, at, power_loss);
-            return Ok(Response::KilledAtRandom(zone::kill_each(backend, names, kill_node)));
-        }
-
-        // The other faults are all injected in the same way.
-        FaultCommand::Pause { name } => Fault::Pause { node: name },
-        FaultCommand::Partition { sides, is_one_way } => {
-            Fault::Partition { sides: nodes_of_sides(backend, sides)?, is_one_way }
-        }
-        FaultCommand::Drop { percent } => Fault::Drop { percent },
-        FaultCommand::Duplicate { percent } => Fault::Duplicate { percent },
-        FaultCommand::Latency { spec } => {
-            let latency =
-                latency::read_with(&spec, |path| files::read_text_from(open_input(path)?.reader))?;
-            Fault::Latency(latency)
-        }
-        FaultCommand::Slow { name, factor } => Fault::Slow { node: name, factor },
-        FaultCommand::Skew { name, us } => Fault::Skew { node: name, us },
-        FaultCommand::Disk { name, fault } => Fault::Disk { node: name, fault },
-    };
-    Ok(Response::Faulted(backend.faults()?.inject(fault)?))
-}
-
-fn resume(backend: &mut dyn Backend, name: String) -> Result<Response, Error> {
-    let report = backend.faults()?.resume_node(&name)?;
-    // Only the simulator counts the messages that waited for the node.
-    Ok(match report.waited {
-        Some(_) => Response::Faulted(report),
-        None => Response::Store(StoreResponse::Resumed(name)),
-    })
-}
-
-/// Draws the nodes of `kill --random`.
-fn draw_running_nodes(
-    backend: &mut dyn CommandBackend,
-    count: usize,
-) -> Result<Vec<String>, CommandError> {
-    let cluster = backend.simulator().ok_or_else(|| unsupported("kill --random"))?;
-    cluster.draw_running_nodes(count).ok_or_else(|| {
-        let message =
-            format!("too few nodes are running to kill {}", counted(count as u64, "node"));
-        Diagnostic::new(ErrorCode::Usage, message).hint("`nodes` shows which are running").into()
-    })
-}
-
-/// Kills a node now, or `at` a stage of the next ring change.
-fn kill(
-    backend: &mut dyn CommandBackend,
-    name: String,
-    at: Option<KillStage>,
-    power_loss: bool,
-) -> Result<Response, Error> {
-    if let Some(at) = at {
-        let fault = Fault::ScheduledKill { node: name, at, power_loss };
-        return Ok(Response::Faulted(backend.faults()?.inject(fault)?));
-    }
-
-    // The requests that the node coordinates become *orphans*: they lose their coordinator. Only
-    // the simulator knows them.
-    let mut orphans = match backend.simulator() {
-        Some(cluster) => cluster.inspect().requests_in_flight(),
-        None => Vec::new(),
-    };
-    orphans.retain(|request| request.coordinator == name && !request.is_orphan);
-    for request in &mut orphans {
-        request.is_orphan = true;
-    }
-
-    if power_loss {
-        let report = backend.faults()?.cut_power(&name)?;
-        Ok(Response::PowerLost { report, orphans, now: virtual_time(backend) })
-    } else {
-        backend.faults()?.kill_node(&name)?;
-        Ok(Response::Killed { node: name, orphans, now: virtual_time(backend) })
-    }
-}
-
-/// Returns the nodes on each side of a partition, whose `sides` may name zones.
-fn nodes_of_sides(
-    backend: &mut dyn CommandBackend,
-    sides: Vec<Vec<String>>,
-) -> Result<Vec<Vec<String>>, CommandError> {
-    let mut expanded = Vec::new();
-    for side in sides {
-        expanded.push(zone::expand(backend, side)?);
-    }
-
-    // A single side is cut off from all other nodes, so there must be some.
-    if let [side] = &expanded[..] {
-        check_other_side(backend, side)?;
-    }
-    Ok(expanded)
-}
-
-/// Returns E401 if all nodes are on the same `side` of a partition.
-fn check_other_side(backend: &mut dyn CommandBackend, side: &[String]) -> Result<(), CommandError> {
-    let names = match backend.servers() {
-        Ok(_) => backend.node_names(),
-        Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
-    };
-    if names.iter().all(|name| side.contains(name)) {
-        return Err(UsageError::NoOtherSide.into());
-    }
-    Ok(())
-}
-
 /// Sets the default consistency levels that are given, and returns both.
 fn set_consistency(
     backend: &mut dyn Backend,
@@ -719,14 +611,6 @@ fn is_primary(ring: &RingReport, name: &str, key: &[u8]) -> bool {
     ring.replicas(&key).first().is_some_and(|first| first == name)
 }
 
-/// Returns the virtual time, which is always zero on a real store.
-fn virtual_time(backend: &mut dyn CommandBackend) -> Time {
-    match backend.simulator() {
-        Some(cluster) => cluster.now(),
-        None => Time::default(),
-    }
-}
-
 /// Returns the TTL to show with a write. Only the simulator reports one.
 fn reported_ttl(backend: &mut dyn CommandBackend, options: &RequestOptions) -> Option<Duration> {
     if backend.simulator().is_some() { options.ttl.map(Into::into) } else { None }
@@ -742,23 +626,23 @@ fn write_response(action: &KeyAction, report: WriteReport, ttl: Option<Duration>
     }
 }
 
-/// Reads keys one after the other. An invalid key is refused before any is sent.
-fn get_many(
+/// Sends a request for each key, one after the other. An invalid key is refused before any is sent.
+fn each_key<T>(
     backend: &mut dyn CommandBackend,
     keys: Vec<Vec<u8>>,
-    options: &RequestOptions,
-) -> Result<Response, Error> {
+    send: impl Fn(&mut dyn CommandBackend, &[u8]) -> Result<T, Error>,
+) -> Result<Vec<KeyResult<T>>, Error> {
     for key in &keys {
         Key::new(key)?;
     }
 
     let mut results = Vec::new();
     for key in keys {
-        let result = get(backend, &key, options);
+        let result = send(backend, &key);
         let result = result.map_err(|error| Hints::new(backend).diagnose(&error));
         results.push(KeyResult { key, result });
     }
-    Ok(Response::GetMany(results))
+    Ok(results)
 }
 
 /// Writes pairs one after the other. A pair outside the limits is refused before any is sent.

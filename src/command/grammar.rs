@@ -21,8 +21,8 @@ use std::path::PathBuf;
 pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
-    DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand,
-    SessionCommand, SimulatorCommand, TransactionCommand,
+    DataCommand, Delimiter, FaultCommand, FileFormat, FileLayout, InspectCommand, NodeFault,
+    OperatorCommand, SessionCommand, SimulatorCommand, TransactionCommand,
 };
 pub use table::SPECS;
 
@@ -126,6 +126,8 @@ named_enum! {
     pub enum ArgKind {
         /// The name of a node that is a member.
         Node = "a node id",
+        /// Nodes, zones or `all`, in any number of words.
+        Nodes = "a list of nodes (`node1 node2`, `zone:a` or `all`)",
         /// A name for a new node.
         NewNode = "a node id",
         /// The name of a node, or else a key.
@@ -277,6 +279,7 @@ impl ArgKind {
             Self::Lesson => vec![typed.into()],
             Self::Latency => paths::named_by(typed).into_iter().collect(),
             Self::Node
+            | Self::Nodes
             | Self::NewNode
             | Self::NodeOrKey
             | Self::Zone
@@ -378,6 +381,9 @@ impl Spec {
                 usage += &format!(" [{}]", argument.name);
             } else {
                 usage += &format!(" {}", argument.name);
+            }
+            if argument.kind == ArgKind::Nodes {
+                usage.push_str(" ..");
             }
         }
 

@@ -1,7 +1,7 @@
 //! The text of `help`, built from the grammar and the topics.
 
 use super::RealCluster;
-use super::grammar::{self, HelpGroup, HelpSubject, SPECS, Spec};
+use super::grammar::{self, ArgKind, HelpGroup, HelpSubject, SPECS, Spec};
 use super::measures::MEASURES;
 use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
@@ -65,6 +65,8 @@ const ABOUT_MEASURES: &str = "Sweeps and the goals of lessons use these. The cli
                               is a warm-up. Without an `advance`, they describe the whole run. \
                               Without clients, `hit_rate` and `stale_share` describe your own \
                               reads. A measure without data is empty.";
+const NODE_LISTS: &str = "You can name several nodes, a zone (`zone:a`) or `all`. The last two \
+                          skip the nodes to which the command does not apply.";
 const EXAMPLE: &str = "Example: ";
 const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. Quote a value that \
                       has spaces. An apostrophe inside a word is an ordinary character. `help \
@@ -194,6 +196,9 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
     // The usage breaks only after a closing bracket, so a flag stays together with its value.
     let mut lines = flow("", spec.usage().split_inclusive("] ").map(str::trim_end), " ", width);
     lines.extend(fold(spec.summary, width, 0));
+    if spec.takes(ArgKind::Nodes) {
+        lines.extend(fold(NODE_LISTS, width, 0));
+    }
     if !spec.aliases.is_empty() {
         lines.push(format!("You can also type `{}`.", spec.aliases.join("` or `")));
     }

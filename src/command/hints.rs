@@ -91,8 +91,6 @@ impl<'a> Hints<'a> {
             Error::NodeUp { label } => format!("to crash it first, run `kill {label}`"),
             Error::NodePaused { label } => format!("run `resume {label}`"),
             Error::NotPaused { label } => format!("to pause it, run `pause {label}`"),
-            Error::ZoneDown { zone } => format!("run `restart zone:{zone}`"),
-            Error::ZoneUp { zone } => format!("to crash them first, run `kill zone:{zone}`"),
             Error::TwoSides { .. } => {
                 "name it once, or leave it out to let it reach both sides".to_owned()
             }
@@ -404,7 +402,9 @@ fn limit(error: &LimitError) -> &'static str {
         LimitError::Key { .. } => "choose another key",
         LimitError::Value { .. } => "raise `--max-value` (up to 16MiB), or split the value",
         LimitError::Transaction { .. } => "split it into smaller transactions",
-        LimitError::Label { .. } | LimitError::UnportableLabel { .. } => "choose another name",
+        LimitError::Label { .. }
+        | LimitError::UnportableLabel { .. }
+        | LimitError::ReservedLabel => "choose another name",
     }
 }
 

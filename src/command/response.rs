@@ -66,6 +66,9 @@ pub enum Response {
     /// `exists`
     #[serde(skip)]
     Exists(ReadReport),
+    /// `ttl`
+    #[serde(skip)]
+    Ttl(ReadReport),
     /// One of the requests that `goto` left in flight when it stopped a command such as `mput`
     #[serde(skip)]
     Part { operation: OperationKind, key: Key, response: Box<Response> },
@@ -75,6 +78,9 @@ pub enum Response {
     /// `mget`
     #[serde(skip)]
     GetMany(Vec<KeyResult<ReadReport>>),
+    /// `del` with several keys
+    #[serde(skip)]
+    DeleteMany(Vec<KeyResult<WriteReport>>),
     /// `fill`, with its total duration and key prefix
     Filled {
         keys: u64,
@@ -168,12 +174,10 @@ pub enum Response {
     /// `kill --power-loss`
     #[serde(skip)]
     PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },
-    /// `kill --random`, with the nodes in the order in which they were drawn
+    /// A command on a list of nodes, with the notes on all of them. `zone` is set if the list was
+    /// one zone.
     #[serde(skip)]
-    KilledAtRandom(Vec<NodeResult>),
-    /// `kill zone:Z` and `restart zone:Z`, with the notes on all nodes
-    #[serde(skip)]
-    Zone { zone: String, results: Vec<NodeResult>, notes: Vec<String> },
+    EachNode { zone: Option<String>, results: Vec<NodeResult>, notes: Vec<String> },
     /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
     #[serde(skip)]
     Faulted(FaultReport),
@@ -403,14 +407,14 @@ pub struct PutResponse {
     pub ttl: Option<Duration>,
 }
 
-/// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.
+/// The result for one of several keys. Each key succeeds or fails by itself.
 #[derive(Debug)]
 pub struct KeyResult<T> {
     pub key: Vec<u8>,
     pub result: Result<T, Diagnostic>,
 }
 
-/// The result for one node of a zone. Each node succeeds or fails by itself.
+/// The result for one of several nodes. Each node succeeds or fails by itself.
 #[derive(Debug)]
 pub struct NodeResult {
     pub node: String,
@@ -465,9 +469,8 @@ impl Response {
         match self {
             Response::PutMany(results) => results.iter().all(|key| key.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|key| key.result.is_ok()),
-            Response::Zone { results, .. } | Response::KilledAtRandom(results) => {
-                results.iter().all(|node| node.result.is_ok())
-            }
+            Response::DeleteMany(results) => results.iter().all(|key| key.result.is_ok()),
+            Response::EachNode { results, .. } => results.iter().all(|node| node.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Findings(findings) => !findings.has_failed,
@@ -507,7 +510,7 @@ impl Response {
                 &change.effects.notes
             }
             Response::Loaded(load) => &load.notes,
-            Response::Consistency { notes, .. } | Response::Zone { notes, .. } => notes,
+            Response::Consistency { notes, .. } | Response::EachNode { notes, .. } => notes,
             Response::Dumped { notes, .. }
             | Response::Judged { notes, .. }
             | Response::Travelled { notes, .. } => notes,

@@ -381,6 +381,8 @@ fn without_flags(command: &DataCommand) -> String {
     match command {
         DataCommand::Get { key, .. } => short_line("get", [&key[..]]),
         DataCommand::Exists { key, .. } => short_line("exists", [&key[..]]),
+        DataCommand::Ttl { key, .. } => short_line("ttl", [&key[..]]),
+        DataCommand::DeleteMany { keys, .. } => short_line("del", keys.iter().map(Vec::as_slice)),
         DataCommand::Write { key, action, .. } => {
             let argument = match action.change() {
                 Some(KeyChange::Increment(by)) => Some(by.to_string().as_bytes().into()),
@@ -417,7 +419,7 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
         Command::Bulk(BulkCommand::Load { .. }) => "load",
         Command::Bulk(BulkCommand::Dump { .. }) => "dump",
         Command::Bulk(BulkCommand::Count) => "count",
-        Command::Bulk(BulkCommand::Keys) => "keys",
+        Command::Bulk(BulkCommand::Keys { .. }) => "keys",
         Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
         Command::Simulator(SimulatorCommand::Explain { action, .. }) => match action {
             KeyAction::Get => "explain get",
@@ -443,10 +445,12 @@ pub(super) fn refuse_step(
     backend: &mut dyn Backend,
     command: &'static str,
 ) -> Result<Response, CommandError> {
+    run_step(backend, command.to_owned(), |_| Err(not_a_step(command)))
+}
+
+fn not_a_step(command: &'static str) -> CommandError {
     let instead = "run `abort`, then try again outside a transaction".to_owned();
-    run_step(backend, command.to_owned(), |_| {
-        Err(UsageError::NotHere { command, place: "a transaction", instead }.into())
-    })
+    UsageError::NotHere { command, place: "a transaction", instead }.into()
 }
 
 /// Executes a step of the current transaction `name`.
@@ -500,6 +504,11 @@ impl InTransaction<'_> {
                     self.write(vec![(key, value)], &options)?
                 }
             },
+            DataCommand::DeleteMany { keys, options } => {
+                self.write(keys.into_iter().map(|key| (key, None)).collect(), &options)?
+            }
+            // The TTL of a buffered write only begins at the commit.
+            DataCommand::Ttl { .. } => return Err(not_a_step("ttl")),
             DataCommand::PutMany { pairs, options } => self.write(
                 pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
                 &options,

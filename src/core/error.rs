@@ -67,10 +67,6 @@ pub enum Error {
     NodeGivenUp { label: String, leavers: Vec<String> },
     /// E136: the node to restart is already up.
     NodeUp { label: String },
-    /// E136: all nodes of the zone to kill are down.
-    ZoneDown { zone: String },
-    /// E136: no node of the zone to restart is down.
-    ZoneUp { zone: String },
     /// E136: the node is paused, and the command needs it running or down.
     NodePaused { label: String },
     /// E136: the node to resume is not paused.
@@ -235,8 +231,6 @@ impl Error {
             | Error::LeavingNodeUnheard { .. }
             | Error::NodeGivenUp { .. }
             | Error::NodeUp { .. }
-            | Error::ZoneDown { .. }
-            | Error::ZoneUp { .. }
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }

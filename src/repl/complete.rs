@@ -14,7 +14,7 @@ use kvsim_sim::cluster::EventKind;
 
 use crate::command::grammar::{self, ArgKind, Effect, FileFormat, Need, SPECS, Spec};
 use crate::command::settings::SETTINGS;
-use crate::command::{escape, paths};
+use crate::command::{escape, node_list, paths};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
@@ -254,8 +254,11 @@ impl CursorWord<'_> {
                     |spec: &&Spec| spec.effect == Effect::Looks && spec.need != Need::Session;
                 to_strings(SPECS.iter().filter(looks).flat_map(Spec::names))
             }
-            ArgKind::Node | ArgKind::Sides if self.word.starts_with('@') => node_roles(&names.keys),
+            ArgKind::Node | ArgKind::Nodes | ArgKind::Sides if self.word.starts_with('@') => {
+                node_roles(&names.keys)
+            }
             ArgKind::Node | ArgKind::Sides => names.nodes.clone(),
+            ArgKind::Nodes => [&names.nodes[..], &[node_list::ALL.to_owned()]].concat(),
             ArgKind::NewNode => vec![free_name(&names.nodes)],
             ArgKind::Key => names.keys.clone(),
             ArgKind::NodeOrKey => names.nodes.iter().chain(&names.keys).cloned().collect(),

@@ -369,7 +369,10 @@ fn ask(driver: &mut dyn Driver, question: &str) -> bool {
 
 fn is_single_request(command: &Command) -> bool {
     let Command::Data(command) = command else { return false };
-    !matches!(command, DataCommand::PutMany { .. } | DataCommand::GetMany { .. })
+    !matches!(
+        command,
+        DataCommand::PutMany { .. } | DataCommand::GetMany { .. } | DataCommand::DeleteMany { .. }
+    )
 }
 
 /// Prints the progress of a command, and the background events that occur during it.

@@ -9,8 +9,8 @@
 
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
-use crate::command::grammar::FaultCommand;
-use crate::command::{Command, CommandBackend, CommandError, CommandResult, Response, zone};
+use crate::command::grammar::{FaultCommand, NodeFault};
+use crate::command::{Command, CommandBackend, CommandError, CommandResult, Response, node_list};
 
 /// The state that the roles of a session depend on, besides its cluster.
 #[derive(Default)]
@@ -29,9 +29,12 @@ impl Roles {
     ) -> CommandResult {
         self.resolve(&mut command, backend)?;
         let named = faulted_node(&command);
+        let is_random = matches!(command, Command::Fault(FaultCommand::OnRandomNodes { .. }));
         let response = execute(backend, command)?;
         let faulted = match &response {
-            Response::KilledAtRandom(results) => results.last().map(|result| result.node.clone()),
+            Response::EachNode { results, .. } if is_random => {
+                results.last().map(|result| result.node.clone())
+            }
             _ => named,
         };
         // Only a success counts, because a replay may skip a command that was refused.
@@ -51,9 +54,9 @@ impl Roles {
         for name in command.nodes_mut() {
             self.resolve_name(name, backend)?;
 
-            if zone::named_by(name).is_some() {
+            if node_list::zone_named_by(name).is_some() {
                 if backend.simulator().is_none() {
-                    return Err(zone::unsupported().into());
+                    return Err(node_list::no_zones().into());
                 }
                 if !accepts_zones {
                     let message = format!("'{name}' is a zone, but this command needs a node");
@@ -83,12 +86,13 @@ impl Roles {
     }
 }
 
-/// Returns the node that a `kill`, `pause` or `partition` names first.
+/// Returns the last word of a `kill` or a `pause`, or the first of a `partition`.
 fn faulted_node(command: &Command) -> Option<String> {
     match command {
-        Command::Fault(FaultCommand::Kill { name, .. } | FaultCommand::Pause { name }) => {
-            Some(name.clone())
-        }
+        Command::Fault(FaultCommand::OnNodes {
+            words,
+            fault: NodeFault::Kill { .. } | NodeFault::Pause,
+        }) => words.last().cloned(),
         Command::Fault(FaultCommand::Partition { sides, .. }) => {
             sides.iter().flatten().next().cloned()
         }
@@ -152,4 +156,4 @@ fn replicas(backend: &mut dyn Backend, key: &[u8]) -> Result<Vec<String>, Error>
 }
 
 const ROLES: &str = "the roles are `@leader`, `@primary:KEY`, `@replica:KEY` and `@last`";
-const ZONES: &str = "only `kill`, `restart` and `partition` accept a zone; `nodes` lists its nodes";
+const ZONES: &str = "`nodes` lists the nodes of each zone";

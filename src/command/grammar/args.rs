@@ -12,7 +12,9 @@ use kvsim_core::ring::Zone;
 use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::{KeyAction, RequestOptions};
 
-use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Spec};
+use super::{
+    ArgKind, Command, DataCommand, Effect, FaultCommand, Flag, HelpSubject, Need, NodeFault, Spec,
+};
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
 
@@ -49,6 +51,7 @@ impl Args {
         };
 
         let mut words = words.into_iter();
+        let mut positional = Vec::new();
         let mut flags_may_follow = true;
         while let Some(Word { bytes, quoted }) = words.next() {
             let may_be_flag = flags_may_follow && !quoted && bytes.starts_with(b"-");
@@ -59,11 +62,18 @@ impl Args {
                 let inline_value = bytes.splitn(2, |byte| *byte == b'=').nth(1);
                 args.add_flag(flag, inline_value, &mut words)?;
             } else {
-                let index = spec.argument_index(args.arguments.len());
-                let Some(next) = spec.arguments.get(index) else { return Err(args.extra(&bytes)) };
-                let argument = args.check(bytes, next.kind)?;
-                args.arguments.push_back(argument);
+                positional.push(bytes);
             }
+        }
+
+        if spec.takes(ArgKind::Nodes) {
+            join_nodes(&mut positional, spec);
+        }
+        for word in positional {
+            let index = spec.argument_index(args.arguments.len());
+            let Some(next) = spec.arguments.get(index) else { return Err(args.extra(&word)) };
+            let argument = args.check(word, next.kind)?;
+            args.arguments.push_back(argument);
         }
 
         if let Some(missing) = spec.missing(args.arguments.len()) {
@@ -141,6 +151,8 @@ impl Args {
         let text = match kind {
             ArgKind::Key | ArgKind::Value | ArgKind::NodeOrKey => return Ok(word),
             ArgKind::Node | ArgKind::NewNode => Some(escape::abbreviated(&word)),
+            ArgKind::Nodes if word.iter().all(|byte| *byte == b',') => None,
+            ArgKind::Nodes => return Ok(word),
             _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
@@ -194,6 +206,28 @@ impl Args {
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<T, UsageError> {
         self.optional(parse).ok_or_else(|| self.missing("an argument"))
+    }
+
+    /// Takes a list of nodes, and returns its words.
+    pub(super) fn nodes(&mut self) -> Vec<String> {
+        let list = self.optional_bytes().unwrap_or_default();
+        let words = list.split(|byte| *byte == b',').filter(|word| !word.is_empty());
+        words.map(escape::abbreviated).collect()
+    }
+
+    /// Takes the list of nodes, and returns the command that injects a fault into each. `fault`
+    /// takes the arguments after the list.
+    pub(super) fn on_nodes(
+        &mut self,
+        fault: impl FnOnce(&mut Args) -> Result<NodeFault, UsageError>,
+    ) -> Result<Command, UsageError> {
+        let words = self.nodes();
+        Ok(Command::Fault(FaultCommand::OnNodes { words, fault: fault(self)? }))
+    }
+
+    /// Takes all remaining arguments, which are keys.
+    pub(super) fn keys(&mut self) -> Vec<Vec<u8>> {
+        self.arguments.drain(..).collect()
     }
 
     /// Takes all remaining arguments.
@@ -314,6 +348,16 @@ impl Args {
 
     pub(super) fn bad_flag(&self, flag: &'static str, problem: &'static str) -> UsageError {
         UsageError::BadFlag { command: self.spec.name, usage: self.spec.usage(), flag, problem }
+    }
+}
+
+/// Joins the nodes of a list into one word with commas, which the user may also type. The list is
+/// the first argument, and leaves one word for each further argument.
+fn join_nodes(words: &mut Vec<Vec<u8>>, spec: &Spec) {
+    let end = words.len().saturating_sub(spec.arguments.len() - 1);
+    if end > 1 {
+        let list = words[..end].join(&b',');
+        words.splice(..end, [list]);
     }
 }
 

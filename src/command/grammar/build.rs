@@ -8,8 +8,8 @@ use kvsim_sim::api::{ClientsOptions, KeyAction, KillStage, Load, Preset};
 use super::Effect::Looks;
 use super::flags::{IF, IF_ABSENT, IF_VERSION, TTL, VERBOSE, WEIGHT, ZONE};
 use super::{
-    ArgKind, Args, Command, FaultCommand, InspectCommand, OperatorCommand, SessionCommand,
-    SimulatorCommand, Spec, TransactionCommand, find,
+    ArgKind, Args, Command, DataCommand, FaultCommand, InspectCommand, NodeFault, OperatorCommand,
+    SessionCommand, SimulatorCommand, Spec, TransactionCommand, find,
 };
 use crate::command::settings::{self, Change};
 use crate::command::sweep::{Sweep, Varied};
@@ -40,17 +40,30 @@ pub(super) fn balance(args: &mut Args) -> Result<Command, UsageError> {
     })))
 }
 
-/// `kill ID` or `kill --random N`
+/// `del KEY ..`
+pub(super) fn del(args: &mut Args) -> Result<Command, UsageError> {
+    let mut keys = args.keys();
+    if keys.len() == 1 {
+        return args.write(keys.remove(0), None);
+    }
+    if let Some(flag) = args.first_given(&[IF.name, IF_VERSION.name]) {
+        return Err(args.bad_flag(flag, "cannot be used with several keys"));
+    }
+    Ok(Command::Data(DataCommand::DeleteMany { keys, options: args.request() }))
+}
+
+/// `kill ID ..` or `kill --random N`
 pub(super) fn kill(args: &mut Args) -> Result<Command, UsageError> {
-    let power_loss = args.has("--power-loss");
     let at = args.flag("--at", KillStage::from_name);
-    match (args.optional_text(), args.flag("--random", count)) {
-        (Some(name), None) => Ok(Command::Fault(FaultCommand::Kill { name, at, power_loss })),
-        (None, Some(count)) => {
-            Ok(Command::Fault(FaultCommand::KillRandom { count, at, power_loss }))
+    let fault = NodeFault::Kill { at, power_loss: args.has("--power-loss") };
+    let words = args.nodes();
+    match args.flag("--random", count) {
+        None if words.is_empty() => Err(args.missing("ID")),
+        None => Ok(Command::Fault(FaultCommand::OnNodes { words, fault })),
+        Some(count) if words.is_empty() => {
+            Ok(Command::Fault(FaultCommand::OnRandomNodes { count, fault }))
         }
-        (Some(_), Some(_)) => Err(args.bad_flag("--random", "cannot be used with a node's name")),
-        (None, None) => Err(args.missing("ID")),
+        Some(_) => Err(args.bad_flag("--random", "cannot be used with a node's name")),
     }
 }
 

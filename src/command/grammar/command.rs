@@ -36,6 +36,10 @@ pub enum DataCommand {
     Get { key: Vec<u8>, quiet: bool, options: RequestOptions },
     /// `exists KEY`
     Exists { key: Vec<u8>, options: RequestOptions },
+    /// `ttl KEY`
+    Ttl { key: Vec<u8>, options: RequestOptions },
+    /// `del KEY ..`, with several keys
+    DeleteMany { keys: Vec<Vec<u8>>, options: RequestOptions },
     /// `mput KEY VALUE ..`
     PutMany { pairs: Vec<(Vec<u8>, Vec<u8>)>, options: RequestOptions },
     /// `mget KEY ..`
@@ -53,8 +57,8 @@ pub enum BulkCommand {
     Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`
     Dump { path: PathBuf, format: Option<FileFormat>, options: RequestOptions },
-    /// `keys`
-    Keys,
+    /// `keys [PREFIX*]`
+    Keys { prefix: Vec<u8> },
     /// `count`
     Count,
 }
@@ -176,8 +180,8 @@ pub enum OperatorCommand {
     Repair,
     /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
     ClearData { confirmed: bool },
-    /// `restart ID`
-    Restart { name: String },
+    /// `restart ID ..`. The words are a [list of nodes](crate::command::node_list).
+    Restart { words: Vec<String> },
     /// `consistency [L] [--read L] [--write L]`: sets the default levels.
     Consistency { read: Option<Level>, write: Option<Level> },
 }
@@ -185,14 +189,11 @@ pub enum OperatorCommand {
 /// A command that injects or heals a network, clock, disk or process fault.
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
-    /// `kill ID [--at STAGE] [--power-loss]`
-    Kill { name: String, at: Option<KillStage>, power_loss: bool },
-    /// `kill --random N [--at STAGE] [--power-loss]`
-    KillRandom { count: usize, at: Option<KillStage>, power_loss: bool },
-    /// `pause ID`
-    Pause { name: String },
-    /// `resume ID`
-    Resume { name: String },
+    /// `kill ID ..`, `pause ID ..` and so on. The words are a [list of
+    /// nodes](crate::command::node_list).
+    OnNodes { words: Vec<String>, fault: NodeFault },
+    /// `kill --random N`
+    OnRandomNodes { count: usize, fault: NodeFault },
     /// `partition A,B | C`, or one way: `partition A -> B`. A single side is cut off from all other
     /// nodes.
     Partition { sides: Vec<Vec<String>>, is_one_way: bool },
@@ -204,12 +205,23 @@ pub enum FaultCommand {
     Duplicate { percent: f64 },
     /// `latency SPEC`
     Latency { spec: String },
-    /// `slow ID Nx`
-    Slow { name: String, factor: f64 },
-    /// `skew ID +D`. The clock is `us` microseconds ahead.
-    Skew { name: String, us: i64 },
-    /// `disk ID full|slow|failing|ok`. The fault is `None` for `ok`.
-    Disk { name: String, fault: Option<DiskFault> },
+}
+
+/// The fault that a command injects into each of its nodes, or ends.
+#[derive(Clone, Copy, Debug)]
+pub enum NodeFault {
+    /// `kill ID .. [--at STAGE] [--power-loss]`
+    Kill { at: Option<KillStage>, power_loss: bool },
+    /// `pause ID ..`
+    Pause,
+    /// `resume ID ..`
+    Resume,
+    /// `slow ID .. Nx`
+    Slow { factor: f64 },
+    /// `skew ID .. +D`. The clock is `us` microseconds ahead.
+    Skew { us: i64 },
+    /// `disk ID .. full|slow|failing|ok`. The fault is `None` for `ok`.
+    Disk { fault: Option<DiskFault> },
 }
 
 /// A command that needs virtual time or the state of the simulator. On a real backend, a few of
@@ -350,7 +362,7 @@ impl Command {
     pub(crate) fn accepts_zones(&self) -> bool {
         matches!(
             self,
-            Command::Fault(FaultCommand::Kill { .. } | FaultCommand::Partition { .. })
+            Command::Fault(FaultCommand::OnNodes { .. } | FaultCommand::Partition { .. })
                 | Command::Operator(OperatorCommand::Restart { .. })
         )
     }
@@ -391,9 +403,14 @@ impl Command {
 impl DataCommand {
     fn keys(&self) -> Vec<&[u8]> {
         match self {
-            Self::Write { key, .. } | Self::Get { key, .. } | Self::Exists { key, .. } => vec![key],
+            Self::Write { key, .. }
+            | Self::Get { key, .. }
+            | Self::Exists { key, .. }
+            | Self::Ttl { key, .. } => vec![key],
             Self::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
-            Self::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
+            Self::GetMany { keys, .. } | Self::DeleteMany { keys, .. } => {
+                keys.iter().map(Vec::as_slice).collect()
+            }
         }
     }
 
@@ -402,6 +419,8 @@ impl DataCommand {
             Self::Write { options, .. }
             | Self::Get { options, .. }
             | Self::Exists { options, .. }
+            | Self::Ttl { options, .. }
+            | Self::DeleteMany { options, .. }
             | Self::PutMany { options, .. }
             | Self::GetMany { options, .. } => options,
         }
@@ -414,7 +433,7 @@ impl BulkCommand {
             Self::Fill { options, .. }
             | Self::Load { options, .. }
             | Self::Dump { options, .. } => options.via.iter_mut().collect(),
-            Self::Keys | Self::Count => Vec::new(),
+            Self::Keys { .. } | Self::Count => Vec::new(),
         }
     }
 }
@@ -455,7 +474,7 @@ impl OperatorCommand {
             Self::RemoveNode { names, .. } | Self::PlanRemoveNode { names } => {
                 names.iter_mut().collect()
             }
-            Self::Restart { name } => vec![name],
+            Self::Restart { words } => words.iter_mut().collect(),
             Self::PlanAddNode { .. }
             | Self::Repair
             | Self::ClearData { .. }
@@ -467,14 +486,9 @@ impl OperatorCommand {
 impl FaultCommand {
     fn nodes_mut(&mut self) -> Vec<&mut String> {
         match self {
-            Self::Kill { name, .. }
-            | Self::Pause { name }
-            | Self::Resume { name }
-            | Self::Slow { name, .. }
-            | Self::Skew { name, .. }
-            | Self::Disk { name, .. } => vec![name],
+            Self::OnNodes { words, .. } => words.iter_mut().collect(),
             Self::Partition { sides, .. } => sides.iter_mut().flatten().collect(),
-            Self::KillRandom { .. }
+            Self::OnRandomNodes { .. }
             | Self::Heal { .. }
             | Self::Drop { .. }
             | Self::Duplicate { .. }

@@ -36,6 +36,7 @@ pub(super) const PERCENT: Argument = required("P%", ArgKind::Percent);
 pub(super) const OPTIONAL_COUNT: Argument = optional("N", ArgKind::Count);
 pub(super) const KEY: Argument = required("KEY", ArgKind::Key);
 pub(super) const VALUE: Argument = required("VALUE", ArgKind::Value);
+pub(super) const NODES: Argument = required("ID", ArgKind::Nodes);
 // These two differ only in their placeholder.
 pub(super) const NAMED_NODE: Argument = required("NODE", ArgKind::Node);
 pub(super) const NODE: Argument = required("ID", ArgKind::Node);

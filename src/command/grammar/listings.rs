@@ -1,22 +1,27 @@
 //! Builds `keys` and `log` from their arguments.
 
 use super::{Args, BulkCommand, Command, InspectCommand, SimulatorCommand};
-use crate::command::UsageError;
 use crate::command::units::count;
+use crate::command::{UsageError, escape};
 
-/// `keys [NODE]`: lists the keys of the cluster, or of one node.
+/// `keys [PREFIX*|NODE]`: lists the keys of the cluster, those with a prefix, or those of one node.
 pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
-    match args.optional_text() {
-        // In redis-cli, `keys *` lists all keys. No node can have such a name.
-        Some(pattern) if pattern == "*" => Ok(Command::Bulk(BulkCommand::Keys)),
-        Some(pattern) if pattern.contains(['*', '?']) => Err(UsageError::BadSetting {
+    let word = args.optional_bytes().unwrap_or(b"*".to_vec());
+    // These are the wildcards of Redis. No node has one in its name.
+    let Some(wildcard) = word.iter().position(|byte| b"*?[".contains(byte)) else {
+        return Ok(Command::Inspect(InspectCommand::KeysOn { name: escape::abbreviated(&word) }));
+    };
+
+    let (prefix, rest) = word.split_at(wildcard);
+    if rest != b"*" {
+        let wider = escape::word(&[prefix, b"*"].concat());
+        return Err(UsageError::BadSetting {
             command: "keys",
-            problem: "`keys` does not take a pattern".to_owned(),
-            hint: "type `keys` to list all keys, or pipe `kvsim -c keys` to `grep`".to_owned(),
-        }),
-        Some(name) => Ok(Command::Inspect(InspectCommand::KeysOn { name })),
-        None => Ok(Command::Bulk(BulkCommand::Keys)),
+            problem: "`keys` takes a prefix, but no other pattern".to_owned(),
+            hint: format!("`keys {wider}` lists these keys among others"),
+        });
     }
+    Ok(Command::Bulk(BulkCommand::Keys { prefix: prefix.to_vec() }))
 }
 
 /// `log NODE [N] [--all]`: lists the last N writes in a node's WAL. `--all` includes the other

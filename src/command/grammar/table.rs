@@ -19,13 +19,13 @@ use super::files::{dump, load};
 use super::flags::{
     AS, BALANCE_FLAGS, CLIENTS_FLAGS, CONSISTENCY, DISK_STATE, EVENT_KINDS_NAMED, FILE,
     FILE_FORMAT, HEAL_SCOPE, IF, IF_ABSENT, IF_VERSION, KEY, KILL_FLAGS, LEVEL, LOAD_FLAGS,
-    NAMED_NODE, NEW_NODE, NODE, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE, PERCENT,
-    RING_CHANGE, SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT, ZONE, option,
-    optional, required, switch,
+    NAMED_NODE, NEW_NODE, NODE, NODES, OPERATION, OPTIONAL_COUNT, OPTIONAL_KEY, OPTIONAL_VALUE,
+    PERCENT, RING_CHANGE, SETTING, SWEEP_FLAGS, TRANSACTION, TTL, VALUE, VERBOSE, VIA, WEIGHT,
+    ZONE, option, optional, required, switch,
 };
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject,
-    InspectCommand, Need, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
+    InspectCommand, Need, NodeFault, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
     TransactionCommand, listings,
 };
 use crate::command::hints::USE_SIMULATOR;
@@ -70,15 +70,16 @@ pub static SPECS: &[Spec] = &[
             }))
         }),
     command(Data, "del", Need::Data, Writes, &[KEY])
-        .brief("delete a key")
+        .brief("delete keys")
+        .repeats(1)
         .aliases(&["remove"])
         .flags(&[CONSISTENCY, VIA, IF, IF_VERSION])
-        .summary("Deletes a key by writing a tombstone to its replicas (see `help tombstone`).")
+        .summary(
+            "Deletes a key by writing a tombstone to its replicas (see `help tombstone`). Of \
+             several keys, each succeeds or fails independently. A `*` is an ordinary character.",
+        )
         .example("del apple")
-        .build(|args| {
-            let key = args.bytes()?;
-            args.write(key, None)
-        }),
+        .build(build::del),
     command(Data, "incr", Need::Data, Writes, &[KEY, optional("N", ArgKind::Integer)])
         .brief("atomically add to a number")
         .flags(&[CONSISTENCY, VIA])
@@ -160,6 +161,14 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             Ok(Command::Data(DataCommand::Exists { key: args.bytes()?, options: args.request() }))
         }),
+    command(Data, "ttl", Need::Data, Reads, &[KEY])
+        .brief("show the time until a key expires")
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Shows the time until a key expires. To set that time, use `put --ttl`.")
+        .example("put apple 1 --ttl 5s; ttl apple")
+        .build(|args| {
+            Ok(Command::Data(DataCommand::Ttl { key: args.bytes()?, options: args.request() }))
+        }),
     command(Data, "mput", Need::Data, Writes, &[KEY, VALUE])
         .brief("write several keys")
         .repeats(2)
@@ -180,8 +189,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Reads several keys, one after the other. Each succeeds or fails independently.")
         .example("mget apple banana cherry")
         .build(|args| {
-            let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
-            Ok(Command::Data(DataCommand::GetMany { keys, options: args.request() }))
+            Ok(Command::Data(DataCommand::GetMany { keys: args.keys(), options: args.request() }))
         }),
     command(Data, "load", Need::Data, Writes, &[FILE])
         .brief("import keys from a file")
@@ -202,12 +210,12 @@ pub static SPECS: &[Spec] = &[
         )
         .example("dump fruits.tsv")
         .build(dump),
-    command(Data, "keys", Need::Data, Looks, &[optional("NODE", ArgKind::Node)])
-        .brief("list all keys, or those of one node")
+    command(Data, "keys", Need::Data, Looks, &[optional("PREFIX*|NODE", ArgKind::NodeOrKey)])
+        .brief("list all keys, those with a prefix, or those of a node")
         .on_engines(OMIT_ARGUMENT)
         .summary(
-            "Lists all keys, or those that one node holds. The keys of `clients`, which begin with \
-             'kvsim:client:', are only counted.",
+            "Lists all keys, those with a prefix (`keys user:*`), or those that one node holds. \
+             The keys of `clients`, which begin with 'kvsim:client:', are only counted.",
         )
         .example("keys node1")
         .build(listings::keys),
@@ -488,27 +496,26 @@ pub static SPECS: &[Spec] = &[
             }
             Ok(Command::Session(SessionCommand::CheckHistory))
         }),
-    command(Break, "kill", Need::Faults, Writes, &[optional("ID", ArgKind::Node)])
+    command(Break, "kill", Need::Faults, Writes, &[optional("ID", ArgKind::Nodes)])
         .brief("crash a node")
         .on_nodes("kill the node's process with `kill -9 PID` in your shell")
         .flags(KILL_FLAGS)
         .summary(
-            "Kills a node's process, or a whole zone with `kill zone:Z`. The logs stay on disk. \
-             After `--power-loss`, a node cannot know whether it lost writes, even if its log was \
-             synced.",
+            "Kills a node's process. Its log stays on disk. After `--power-loss`, a node cannot \
+             know whether it lost writes, even if its log was synced.",
         )
         .example("kill node2")
         .build(build::kill),
-    command(Break, "restart", Need::Administration, Writes, &[NODE])
+    command(Break, "restart", Need::Administration, Writes, &[NODES])
         .brief("start a node again from its log")
         .on_nodes("start the node again with `kvsim node PORT` in your shell")
         .summary(
-            "Starts a killed node again, or a whole zone with `restart zone:Z`. A node recovers \
-             from its log, which has a record for each write, ring change and vote.",
+            "Starts a killed node again. It recovers from its log, which has a record for each \
+             write, ring change and vote.",
         )
         .example("kill node2; restart node2")
-        .build(|args| Ok(Command::Operator(OperatorCommand::Restart { name: args.text()? }))),
-    command(Break, "pause", Need::Faults, Writes, &[NODE])
+        .build(|args| Ok(Command::Operator(OperatorCommand::Restart { words: args.nodes() }))),
+    command(Break, "pause", Need::Faults, Writes, &[NODES])
         .brief("freeze a node")
         .on_nodes("stop the node's process with `kill -STOP PID` in your shell")
         .summary(
@@ -516,15 +523,15 @@ pub static SPECS: &[Spec] = &[
              `resume`.",
         )
         .example("pause node2")
-        .build(|args| Ok(Command::Fault(FaultCommand::Pause { name: args.text()? }))),
-    command(Break, "resume", Need::Faults, Writes, &[NODE])
+        .build(|args| args.on_nodes(|_| Ok(NodeFault::Pause))),
+    command(Break, "resume", Need::Faults, Writes, &[NODES])
         .brief("resume a paused node")
         .on_nodes("continue the node's process with `kill -CONT PID` in your shell")
         .summary(
             "Resumes a paused node. It first handles the messages that arrived during the pause.",
         )
         .example("pause node2; resume node2")
-        .build(|args| Ok(Command::Fault(FaultCommand::Resume { name: args.text()? }))),
+        .build(|args| args.on_nodes(|_| Ok(NodeFault::Resume))),
     command(Break, "partition", Need::Faults, Writes, &[required("A,B [| C]", ArgKind::Sides)])
         .brief("cut the network between nodes")
         .repeats(1)
@@ -572,7 +579,7 @@ pub static SPECS: &[Spec] = &[
         )
         .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
-    command(Break, "slow", Need::Faults, Writes, &[NODE, required("Nx", ArgKind::Factor)])
+    command(Break, "slow", Need::Faults, Writes, &[NODES, required("Nx", ArgKind::Factor)])
         .brief("slow a node down")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
@@ -581,12 +588,9 @@ pub static SPECS: &[Spec] = &[
         )
         .example("slow node2 10x")
         .build(|args| {
-            Ok(Command::Fault(FaultCommand::Slow {
-                name: args.text()?,
-                factor: args.value(units::factor)?,
-            }))
+            args.on_nodes(|args| Ok(NodeFault::Slow { factor: args.value(units::factor)? }))
         }),
-    command(Break, "skew", Need::Faults, Writes, &[NODE, required("+D", ArgKind::Offset)])
+    command(Break, "skew", Need::Faults, Writes, &[NODES, required("+D", ArgKind::Offset)])
         .brief("set a node's clock ahead or behind")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
@@ -596,13 +600,8 @@ pub static SPECS: &[Spec] = &[
              Cassandra has no such rule, and loses them at any skew.",
         )
         .example("skew node1 +400ms")
-        .build(|args| {
-            Ok(Command::Fault(FaultCommand::Skew {
-                name: args.text()?,
-                us: args.value(units::offset)?,
-            }))
-        }),
-    command(Break, "disk", Need::Faults, Writes, &[NODE, DISK_STATE])
+        .build(|args| args.on_nodes(|args| Ok(NodeFault::Skew { us: args.value(units::offset)? }))),
+    command(Break, "disk", Need::Faults, Writes, &[NODES, DISK_STATE])
         .brief("fill, slow down or break a node's disk")
         .on_nodes(CLOCKS_AND_DISKS)
         .summary(
@@ -612,10 +611,8 @@ pub static SPECS: &[Spec] = &[
         )
         .example("disk node1 slow")
         .build(|args| {
-            let name = args.text()?;
             // The word is already validated, so `None` means `ok`.
-            let fault = args.optional(DiskFault::from_name);
-            Ok(Command::Fault(FaultCommand::Disk { name, fault }))
+            args.on_nodes(|args| Ok(NodeFault::Disk { fault: args.optional(DiskFault::from_name) }))
         }),
     command(Time, "advance", Need::Time, Waits, &[required("D", ArgKind::Duration)])
         .brief("let virtual time pass")

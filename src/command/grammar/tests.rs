@@ -27,7 +27,7 @@ fn optional_and_repeated_arguments_are_unambiguous() {
 #[test]
 fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
-        ArgKind::Node | ArgKind::NewNode => "node1",
+        ArgKind::Node | ArgKind::Nodes | ArgKind::NewNode => "node1",
         ArgKind::Zone => "US-east",
         ArgKind::Duration | ArgKind::Lifetime => "5s",
         ArgKind::Count | ArgKind::Clients | ArgKind::Transaction => "3",

@@ -99,7 +99,7 @@ fn mput_and_mget_take_lists() {
 
 #[test]
 fn optional_arguments() {
-    assert!(matches!(parsed("keys"), Ok(Command::Bulk(BulkCommand::Keys))));
+    assert!(matches!(parsed("keys"), Ok(Command::Bulk(BulkCommand::Keys { .. }))));
     assert!(matches!(parsed("keys n1"), Ok(Command::Inspect(InspectCommand::KeysOn { .. }))));
     assert!(matches!(
         parsed("events"),

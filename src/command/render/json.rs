@@ -135,9 +135,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
-        Response::Deleted(report) => {
-            merge([write(report, None, base), json!({ "existed": report.existed })])
-        }
+        Response::Deleted(report) => delete(report, base),
+        Response::DeleteMany(results) => key_results(results, |report| delete(report, base)),
+        Response::Ttl(read) => time_left(read, base),
         Response::Exists(read) => {
             merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })])
         }
@@ -181,12 +181,10 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             });
             merge([loss, optional("in_flight", orphans)])
         }
-        Response::KilledAtRandom(results) => {
-            json!({ "results": list(results, |node| node_result(node, base)) })
-        }
-        Response::Zone { zone, results, .. } => {
-            json!({ "zone": zone, "results": list(results, |node| node_result(node, base)) })
-        }
+        Response::EachNode { zone, results, .. } => merge([
+            optional("zone", zone),
+            json!({ "results": list(results, |node| node_result(node, base)) }),
+        ]),
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
         Response::Travelled { direction, commands, .. } => {
             merge([json!({ direction.name(): commands }), derived(response)])
@@ -294,6 +292,20 @@ fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
     ])
 }
 
+fn delete(report: &WriteReport, base: TimeBase) -> Value {
+    merge([write(report, None, base), json!({ "existed": report.existed })])
+}
+
+/// Describes the result of `ttl`. The time is null unless the key exists and will expire.
+fn time_left(read: &ReadReport, base: TimeBase) -> Value {
+    let name = match base {
+        TimeBase::Virtual => "ttl_virtual_us",
+        TimeBase::Wall => "ttl_us",
+    };
+    let ttl = read.value.as_ref().and(read.ttl).map(Duration::from);
+    merge([bytes("key", &read.key), json!({ "exists": read.value.is_some(), name: ttl })])
+}
+
 fn skew_retry(report: &WriteReport) -> Value {
     if report.retried_for_skew { json!({ "retried_for_skew": true }) } else { Value::Null }
 }
@@ -393,7 +405,7 @@ fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
     derived(text.as_deref().map(String::from_utf8_lossy))
 }
 
-/// Lists the keys of `mput` or `mget`. Each has its own `ok`, and its error if it failed.
+/// Lists the keys of a command on several. Each has its own `ok`, and its error if it failed.
 fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
     let results = list(results, |KeyResult { key, result }| match result {
         Ok(report) => merge([json!({ "ok": true }), to_json(report)]),

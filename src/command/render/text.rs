@@ -87,6 +87,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Get { read, quiet } => get(out, read, *quiet),
         Response::Deleted(report) => deleted(out, report),
         Response::Exists(read) => exists(out, read),
+        Response::Ttl(read) => ttl(out, read),
         Response::Part { operation, key, response } => {
             let request = format!("{} {}", operation.name(), escape::abbreviated(key.bytes()));
             out.line(&format!("`{request}`, a request of the stopped command, has ended:"));
@@ -100,6 +101,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             let (keys, took) = key_results(out, results, get_line);
             out.dim(&format!("Read {keys} in {}.", timespan(took)));
         }
+        Response::DeleteMany(results) => deleted_keys(out, results),
         Response::Loaded(load) => loaded(out, load),
         Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
         Response::Where { key, placement, verbose } => {
@@ -123,10 +125,9 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::PowerLost { report, orphans, .. } => {
             killed(out, &report.node, Some(report), orphans)
         }
-        Response::KilledAtRandom(results) if results.is_empty() => out.lead("Killed no node."),
-        Response::Zone { results, .. } | Response::KilledAtRandom(results) => {
-            node_results(out, results)
-        }
+        // Only `kill --random 0` has no node.
+        Response::EachNode { results, .. } if results.is_empty() => out.lead("Killed no node."),
+        Response::EachNode { results, .. } => node_results(out, results),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { activity, clients, now, change, in_flight } => {
@@ -310,12 +311,32 @@ fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutRespons
 }
 
 fn deleted(out: &mut TextWriter, report: &WriteReport) {
-    let mut heading = put_or_delete_heading("DEL", report);
-    if !report.existed {
-        heading += " (it was not there)";
-    }
-    out.line(&heading);
+    delete_line(out, report);
     put_or_delete_details(out, "Deleted", report);
+}
+
+fn deleted_keys(out: &mut TextWriter, results: &[KeyResult<WriteReport>]) {
+    key_results(out, results, deleted_key);
+    let deleted = results.iter().flat_map(|key| &key.result).filter(|report| report.existed);
+    out.dim(&format!("Deleted {}.", counted(deleted.count() as u64, "key")));
+}
+
+/// Writes one of several keys of `del`, and returns how long its delete took.
+fn deleted_key(out: &mut TextWriter, report: &WriteReport) -> Duration {
+    delete_line(out, report);
+    faults::skew_retry(out, report);
+    report.took.into()
+}
+
+fn delete_line(out: &mut TextWriter, report: &WriteReport) {
+    let remark = if report.existed {
+        ""
+    } else if report.key.contains(&b'*') {
+        " (it was not there, and `del` takes no patterns)"
+    } else {
+        " (it was not there)"
+    };
+    out.line(&(put_or_delete_heading("DEL", report) + remark));
 }
 
 /// Returns a heading such as `[node1] PUT apple`. It names the first node in preference order that
@@ -416,6 +437,20 @@ fn exists(out: &mut TextWriter, read: &ReadReport) {
     read_details(out, read);
 }
 
+fn ttl(out: &mut TextWriter, read: &ReadReport) {
+    out.line(&time_left(read));
+    read_details(out, read);
+}
+
+/// Returns the result of `ttl`.
+fn time_left(read: &ReadReport) -> String {
+    match (&read.value, read.ttl) {
+        (None, _) => "(nil)".to_owned(),
+        (Some(_), None) => "never expires".to_owned(),
+        (Some(_), Some(ttl)) => timespan(ttl.into()),
+    }
+}
+
 /// Writes one key of `mget`, and returns how long its read took.
 fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     let value = match &read.value {
@@ -447,8 +482,8 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
     out.dim(&line);
 }
 
-/// Writes each key of `mput` or `mget`, and returns the totals: a phrase such as `2 of 3 keys`, and
-/// the time. `write_key` writes the output for one successful request, and returns its time.
+/// Writes each of several keys, and returns the totals: a phrase such as `2 of 3 keys`, and the
+/// time. `write_key` writes the output for one successful request, and returns its time.
 fn key_results<T>(
     out: &mut TextWriter,
     results: &[KeyResult<T>],
@@ -534,6 +569,7 @@ fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
     for NodeResult { node, result } in results {
         match result {
             Ok(response) => write_response(out, response),
+            Err(error) if error.message.starts_with(node) => out.failure(error),
             Err(error) => out.failure(&error.clone().context(node)),
         }
     }

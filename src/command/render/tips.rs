@@ -53,7 +53,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             );
             Some(Tip::new("kill", text))
         }
-        Response::Zone { zone, results, .. } if results.iter().all(is_killed) => {
+        Response::EachNode { zone: Some(zone), results, .. } if results.iter().all(is_killed) => {
             let text = format!(
                 "`show` counts the keys without a quorum, and `restart zone:{zone}` ends the outage"
             );

@@ -18,8 +18,6 @@ pub(super) fn describe(error: &Error) -> String {
         Error::NodeUp { label } => format!("{label} is already up"),
         Error::NodePaused { label } => format!("{label} is paused"),
         Error::NotPaused { label } => format!("{label} is not paused"),
-        Error::ZoneDown { zone } => format!("all nodes of zone {zone} are down"),
-        Error::ZoneUp { zone } => format!("no node of zone {zone} is down"),
         Error::TwoSides { label } => format!("{label} is on both sides of the partition"),
         Error::NodeGivenUp { label, leavers } if leavers.is_empty() => {
             format!("{label} has left the ring")

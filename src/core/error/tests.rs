@@ -27,8 +27,6 @@ fn messages_match_snapshot() {
         Error::UnknownNode { label: label(), known: Vec::new() },
         Error::UnknownZone { zone: "d".to_owned(), known: vec!["a".to_owned(), "b".to_owned()] },
         Error::NoZones,
-        Error::ZoneDown { zone: "a".to_owned() },
-        Error::ZoneUp { zone: "a".to_owned() },
         Error::NodeExists { label: label() },
         Error::NoNodes,
         Error::NodeDown { label: label() },

@@ -39,6 +39,8 @@ pub enum LimitError {
     Label { label: String },
     /// Windows would change or refuse the name of a new node's directory.
     UnportableLabel { label: String },
+    /// A new node is named `all`, which stands for all nodes in a command.
+    ReservedLabel,
 }
 
 error_with_diagnostic!(LimitError);
@@ -49,7 +51,9 @@ impl LimitError {
         match self {
             LimitError::Key { .. } => ErrorCode::InvalidKey,
             LimitError::Value { .. } | LimitError::Transaction { .. } => ErrorCode::TooLarge,
-            LimitError::Label { .. } | LimitError::UnportableLabel { .. } => ErrorCode::InvalidName,
+            LimitError::Label { .. }
+            | LimitError::UnportableLabel { .. }
+            | LimitError::ReservedLabel => ErrorCode::InvalidName,
         }
     }
 
@@ -75,6 +79,9 @@ impl LimitError {
                 "'{name}' is not a valid directory name on Windows, which forbids a final dot and \
                  device names such as AUX, NUL and COM1"
             )),
+            Self::ReservedLabel => {
+                error("a node cannot be named 'all', because that means every node".to_owned())
+            }
         }
     }
 }
@@ -99,10 +106,13 @@ pub fn check_name(name: &str) -> Result<(), LimitError> {
 /// Existing nodes need only pass [`check_name`]: their directories must remain usable.
 ///
 /// # Errors
-/// E132 as for [`check_name`], and if the name ends in a dot, which Windows drops, or is a Windows
-/// device name.
+/// E132 as for [`check_name`], and if the name is `all`, ends in a dot, which Windows drops, or is
+/// a Windows device name.
 pub fn check_new_name(name: &str) -> Result<(), LimitError> {
     check_name(name)?;
+    if name.eq_ignore_ascii_case("all") {
+        return Err(LimitError::ReservedLabel);
+    }
     // An extension makes no difference: `aux.1` is the device too.
     let stem = name.split('.').next().unwrap_or(name).to_ascii_uppercase();
     let is_device = match stem.as_bytes() {

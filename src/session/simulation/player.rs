@@ -492,7 +492,9 @@ fn digest(result: &CommandResult) -> ResultDigest {
         Err(error) => return ResultDigest { has_failed: true, code: error.code(), values: 0 },
     };
     let values: Vec<Option<&[u8]>> = match response {
-        Response::Get { read, .. } | Response::Exists(read) => vec![read.value.as_deref()],
+        Response::Get { read, .. } | Response::Exists(read) | Response::Ttl(read) => {
+            vec![read.value.as_deref()]
+        }
         Response::Put(put) => vec![put.report.value.as_deref()],
         Response::GetMany(reads) => {
             reads.iter().map(|read| read.result.as_ref().ok()?.value.as_deref()).collect()

@@ -31,8 +31,8 @@ use crate::api::zone_layout::zone_sizes;
 use crate::api::{
     Availability, CacheReport, CachedValue, ChangeUnderWay, Error, EventReport, Fault,
     InFlightReport, KeyCount, LeaderReport, LeaderView, LogReport, MemberState, MemberViewReport,
-    MembersReport, MetricsReport, NodeReport, NodeState, Obstacles, RingPlan, RingReport,
-    StatsReport, StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
+    MembersReport, MetricsReport, NodeReport, Obstacles, RingPlan, RingReport, StatsReport,
+    StatusReport, StoredKeys, TracedMessage, VoterReport, WriteReport,
 };
 use crate::history::RecordedHistory;
 use crate::record::detection::Detection;
@@ -126,11 +126,11 @@ impl<'a> Inspector<'a> {
         Ok(reports)
     }
 
-    /// Returns the name and the state of each node in a zone, in the order of joining.
+    /// Returns the names of the nodes in a zone, in the order of joining.
     ///
     /// # Errors
     /// E133 if the zone has no nodes, or the cluster no zones.
-    pub fn zone(&self, zone_name: &str) -> Result<Vec<(String, NodeState)>, Error> {
+    pub fn zone(&self, zone_name: &str) -> Result<Vec<String>, Error> {
         let members = self.world.topology.nodes();
         if !has_zones(&members) {
             return Err(Error::NoZones);
@@ -138,7 +138,7 @@ impl<'a> Inspector<'a> {
         let nodes: Vec<_> = members
             .iter()
             .filter(|member| member.zone.name() == zone_name)
-            .map(|member| (member.name.to_string(), self.world.state(member.id)))
+            .map(|member| member.name.to_string())
             .collect();
         if nodes.is_empty() {
             let known = zone_sizes(&members).into_keys().map(Zone::to_string).collect();
