@@ -97,7 +97,7 @@ fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: 
         (Ok((cluster, opened)), "KV-E101") => {
             let is_told = |what| opened.notes.iter().any(|note: &String| note.contains(what));
             assert!(
-                is_told("node2 may have lost data, so it was restored from the other replicas"),
+                is_told("node2 may have lost data, so it copied what the other replicas have"),
                 "{context}: {opened:?}"
             );
             assert!(is_told("the log of node2 was corrupt"), "{context}: {opened:?}");

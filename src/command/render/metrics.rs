@@ -162,7 +162,7 @@ fn hints(counts: &HintCounts) -> String {
 
 /// Shows the number of each anomaly that has occurred. Lists the latest `conflicts`, and the latest
 /// writes that were lost to clock skew (`skewed`).
-pub(super) fn anomalies(
+fn anomalies(
     out: &mut TextWriter,
     counts: &AnomalyCounts,
     conflicts: &[OverruledWrite],
@@ -171,22 +171,30 @@ pub(super) fn anomalies(
     conflict_count(out, counts.conflicts);
     list_latest(out, counts.conflicts, conflicts, describe_conflict);
 
-    if counts.lost_writes > 0 {
-        let causes = [
-            (counts.lost_to_skew, "clock skew"),
-            (counts.lost_to_disks, "a power loss or disk fault"),
-            (counts.lost_to_removal, "`removenode --force`"),
-            (counts.lost_to_updates, "an update that kept an older value"),
-        ];
-        let causes: Vec<String> = causes
-            .into_iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, cause)| format!("{} to {cause}", grouped(count)))
-            .collect();
-        out.line(&format!("Lost writes: {}", causes.join(", ")));
-    }
+    lost_writes(out, counts);
     list_latest(out, counts.lost_to_skew, skewed, describe_skew);
+    stale_reads(out, counts);
+}
 
+pub(super) fn lost_writes(out: &mut TextWriter, counts: &AnomalyCounts) {
+    if counts.lost_writes == 0 {
+        return;
+    }
+    let causes = [
+        (counts.lost_to_skew, "clock skew"),
+        (counts.lost_to_disks, "a power loss or disk fault"),
+        (counts.lost_to_removal, "`removenode --force`"),
+        (counts.lost_to_updates, "an update that kept an older value"),
+    ];
+    let causes: Vec<String> = causes
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, cause)| format!("{} to {cause}", grouped(count)))
+        .collect();
+    out.error(&format!("Lost writes: {}", causes.join(", ")));
+}
+
+pub(super) fn stale_reads(out: &mut TextWriter, counts: &AnomalyCounts) {
     if counts.stale_reads > 0 {
         out.line(&format!("Stale reads: {}", grouped(counts.stale_reads)));
     }

@@ -16,6 +16,7 @@ use crate::command::numbers::{bytes, counted, grouped, percent, share, timespan}
 
 /// Shows a completed change. The `verb` is `added` or `removed`.
 pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeReport) {
+    lost_keys(out, report);
     let noun = if report.nodes.len() == 1 { "Node" } else { "Nodes" };
     let headline = format!("{noun} {verb}: {}", report.nodes.join(", "));
     if report.is_counted() {
@@ -31,6 +32,17 @@ pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeRep
         transfers(out, &report.pairs, "copy");
     }
     warn_of_critical_zones(out, report);
+}
+
+/// Names the keys that a forced removal has lost, if there are any.
+fn lost_keys(out: &mut TextWriter, report: &RingChangeReport) {
+    let Some(count @ 1..) = report.lost_keys else { return };
+    let mut names: Vec<String> = report.lost.iter().map(|key| escape::word(key)).collect();
+    let unnamed = count - names.len() as u64;
+    if unnamed > 0 {
+        names.push(format!("{} more", grouped(unnamed)));
+    }
+    out.error(&format!("Lost the newest version of {}: {}.", counted(count, "key"), list(&names)));
 }
 
 /// Shows each member's share of the ring before and after, and the share of the keys that it would

@@ -14,7 +14,7 @@ use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
     AdminResult, CheckReport, EventReport, InFlightReport, KeyCount, PowerLossReport, ReadReport,
-    ValueSource, WriteReport,
+    RestartReport, ValueSource, WriteReport,
 };
 
 use super::writer::TEXT_WIDTH;
@@ -207,7 +207,7 @@ fn administered(out: &mut TextWriter, result: &AdminResult) {
         AdminResult::Removed(report) => ring_change::completed(out, "removed", report),
         AdminResult::Repaired(report) => ring_change::repaired(out, report),
         AdminResult::Cleared(count) => out.line(&format!("Deleted {}.", counted(*count, "key"))),
-        AdminResult::Restarted(report) => restarted(out, &report.node, report.records),
+        AdminResult::Restarted(report) => restarted(out, report),
     }
 }
 
@@ -575,8 +575,17 @@ fn node_results(out: &mut TextWriter, results: &[NodeResult]) {
     }
 }
 
-fn restarted(out: &mut TextWriter, name: &str, records: u64) {
-    out.lead(&format!("{name} is up, and recovered {} from its log.", counted(records, "record")));
+fn restarted(
+    out: &mut TextWriter,
+    RestartReport { node, records, lost_writes, .. }: &RestartReport,
+) {
+    if *lost_writes > 0 {
+        out.error(&format!(
+            "Lost {}, which no node has on disk.",
+            counted(*lost_writes, "acknowledged write")
+        ));
+    }
+    out.lead(&format!("{node} is up, and recovered {} from its log.", counted(*records, "record")));
 }
 
 fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
@@ -608,13 +617,15 @@ fn events(out: &mut TextWriter, events: &[EventReport]) {
 }
 
 fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
+    metrics::lost_writes(out, &report.anomalies);
     if report.violations.is_empty() {
         out.lead("Every checked invariant holds.");
     }
     for violation in &report.violations {
         out.error(&violation.to_string());
     }
-    metrics::anomalies(out, &report.anomalies, &[], &[]);
+    metrics::conflict_count(out, report.anomalies.conflicts);
+    metrics::stale_reads(out, &report.anomalies);
 
     if lists_all {
         let counts =

@@ -25,7 +25,7 @@ use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring, has_zones};
-use kvsim_core::types::prose::{first_names, list};
+use kvsim_core::types::prose::first_names;
 use kvsim_core::types::{
     Duration, Epoch, Key, MAX_REPLICAS, NodeId, Replicas, Time, Token, TokenRange, Value, Version,
 };
@@ -268,8 +268,6 @@ impl MoveTracker {
         report.took = took.into();
         report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
-
-        report.notes.extend(lost_keys_note(&list(&report.nodes), lost));
 
         let target = usize::from(topology.record().replicas);
         let members = &topology.record().members;

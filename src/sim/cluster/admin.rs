@@ -45,7 +45,7 @@ impl Cluster {
     /// E136 if the node is up, or a forced removal has given up on it. E101, E102 and others if its
     /// WAL is corrupt or missing, in which case the node stays down.
     pub fn restart(&mut self, name: &str) -> Result<RestartReport, Error> {
-        let result = self.run_admin(AdminCommand::Restart { name: name.to_owned() })?;
+        let result = self.restart_together(&[name.to_owned()], &mut |_| {}).remove(0)?;
         if let AdminResult::Restarted(report) = result {
             Ok(report)
         } else {

@@ -121,12 +121,23 @@ impl Cluster {
         names: &[String],
         progress: &mut dyn FnMut(u8),
     ) -> Vec<Result<AdminResult, Error>> {
+        let lost_before = self.observers.checkers.acks.anomalies.counts().lost_to_disks;
         let mut jobs = Vec::new();
         for name in names {
             let command = AdminCommand::Restart { name: name.clone() };
             jobs.push((self.start_admin(command.clone()), command));
         }
-        jobs.into_iter().map(|(job, command)| self.finish_admin(&command, job, progress)).collect()
+        let mut results: Vec<_> = jobs
+            .into_iter()
+            .map(|(job, command)| self.finish_admin(&command, job, progress))
+            .collect();
+
+        // Count only now, because a hint may have brought a write back during the wait.
+        let lost = self.observers.checkers.acks.anomalies.counts().lost_to_disks;
+        if let Some(AdminResult::Restarted(first)) = results.iter_mut().flatten().next() {
+            first.lost_writes = lost.saturating_sub(lost_before);
+        }
+        results
     }
 
     /// Runs events until an admin command is done. `started` is the result of starting it: the
@@ -186,6 +197,9 @@ impl Administration for Cluster {
         command: AdminCommand,
         progress: &mut dyn FnMut(u8),
     ) -> Result<AdminResult, Error> {
+        if let AdminCommand::Restart { name } = command {
+            return self.restart_together(&[name], progress).remove(0);
+        }
         let job = self.start_admin(command.clone());
         self.finish_admin(&command, job, progress)
     }

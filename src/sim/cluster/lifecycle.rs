@@ -90,7 +90,10 @@ impl Cluster {
                  holds"
             ));
         }
-        Ok((id, RestartReport { node: name.to_owned(), records: log.records, notes }))
+        Ok((
+            id,
+            RestartReport { node: name.to_owned(), records: log.records, lost_writes: 0, notes },
+        ))
     }
 
     /// Starts a node from its log, or from an empty one if that is missing. Returns the note on a

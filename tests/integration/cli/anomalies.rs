@@ -121,7 +121,7 @@ fn agreed_counts(commands: &str, flags: &[&str]) -> ([u64; 3], Anomalies) {
     let mut program = kvsim(directory.path());
     let output = program.args(["--format", "json", "-c", &script]).args(flags).output();
     let mut replies = objects(&output.expect("the program").stdout);
-    replies.retain(|reply| reply.get("lost_writes").is_some());
+    replies.retain(|reply| reply.get("stale_reads").is_some());
     let session = format!("{flags:?} {commands}");
     let [first_check, verdict, metrics, check, last_metrics] = &replies[..] else {
         panic!("{session}: {replies:?}")

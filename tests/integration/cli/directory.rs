@@ -358,7 +358,7 @@ fn wiped_node_needs_recover_flag() {
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(
         said.contains(
-            "note: node2 may have lost data, so it was restored from the other replicas\n"
+            "note: node2 may have lost data, so it copied what the other replicas have\n"
         ),
         "{said}"
     );

@@ -215,7 +215,7 @@ fn nodes_with_a_capacity_have_a_queue() {
 #[test]
 fn other_command_fields() {
     assert_fields(&last("kill node2"), "command ok node virtual_us");
-    assert_fields(&last("kill node2; restart node2"), "command ok node records");
+    assert_fields(&last("kill node2; restart node2"), "command ok node records lost_writes");
     assert_fields(&last("advance 5s"), "command ok virtual_us");
     assert_eq!(last("consistency ONE")["level"], "one");
     assert_eq!(last("put a 1; clear --data --yes")["cleared"], 1);

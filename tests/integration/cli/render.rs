@@ -440,6 +440,7 @@ fn simulated_answers() -> Vec<(&'static str, Response)> {
             Response::Admin(AdminResult::Restarted(RestartReport {
                 node: "node2".to_owned(),
                 records: 214,
+                lost_writes: 0,
                 notes: vec!["node2: dropped an incomplete last record".to_owned()],
             })),
         ),

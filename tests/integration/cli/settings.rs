@@ -117,7 +117,7 @@ fn power_loss_follows_the_sync_policy() {
             &["--sync", from, "--vnodes", "4"],
         );
         let found =
-            ["no acknowledged write is lost", "was restored", "cannot know", "invariant holds"]
+            ["no acknowledged write is lost", "so it copied", "cannot know", "invariant holds"]
                 .map(|it| output.contains(it));
         assert_eq!(
             found,

@@ -9,7 +9,6 @@ use kvsim::Level;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::types::prose::list;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, NodeId};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
@@ -344,14 +343,6 @@ fn dead_nodes_are_removed_together() {
         );
         assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
         assert_eq!(report.lost.len() as u64, (80 - left).min(10));
-
-        let start = format!("the newest version of {} keys (", 80 - left);
-        let end = format!(") was lost with {}", list(&names));
-        assert_eq!(
-            report.notes.iter().any(|told| told.starts_with(&start) && told.ends_with(&end)),
-            left < 80,
-            "{report:?}"
-        );
 
         assert_eq!(cluster.inspect().count(), left);
         assert_eq!(cluster.inspect().nodes().len(), nodes as usize - dead.len());

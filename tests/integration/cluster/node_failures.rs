@@ -347,9 +347,7 @@ fn forced_removal_reports_lost_keys() {
 
     cluster.kill("node2").unwrap();
     let report = cluster.force_remove_node("node2").unwrap();
-    let lost = format!("the newest version of {} keys (", held.len());
-    let tells = |note: &String| note.starts_with(&lost) && note.ends_with(") was lost with node2");
-    assert!(report.notes.iter().any(tells), "{report:?}");
+    assert_eq!(report.lost_keys, Some(held.len() as u64), "{report:?}");
     assert_eq!(cluster.inspect().count(), 30 - held.len() as u64);
 
     // It was reported; it is not a violation that nobody knows of.

@@ -244,7 +244,7 @@ fn recovering_node_serves_no_reads() {
     let report = cluster.restart("node3").unwrap();
     assert_eq!(
         report.notes,
-        ["node1 may have lost data, so it was restored from the other replicas"]
+        ["node1 may have lost data, so it copied what the other replicas have"]
     );
     assert_eq!(cluster.get("key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));
     assert_sound(&mut cluster);
@@ -315,7 +315,7 @@ fn lost_data_is_restored_after_reopen() {
 
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(config, backing()).unwrap();
-    let restored = "node2 may have lost data, so it was restored from the other replicas";
+    let restored = "node2 may have lost data, so it copied what the other replicas have";
     assert!(opened.notes.iter().any(|note| note == restored), "{opened:?}");
 
     super::assert_filled(&mut cluster, 20);

@@ -87,6 +87,6 @@ fn removal_that_loses_keys_has_no_ideal() {
     let commands = format!("fill 1000; {kills}; removenode node1 node2 node3 --force");
     let output = text(&run(&commands, &["--nodes", "5"]).stdout);
 
-    assert!(output.contains("was lost with"), "{output}");
+    assert!(output.contains("Lost the newest version"), "{output}");
     assert!(!output.contains("The ideal"), "{output}");
 }

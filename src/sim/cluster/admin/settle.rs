@@ -134,7 +134,7 @@ fn restore_note(world: &World, id: NodeId, outcome: &ChangeOutcome) -> String {
     let limitation = limitation(world, id);
     match outcome {
         ChangeOutcome::Complete(stats) if !stats.possible_loss => {
-            format!("{name} may have lost data, so it was restored from the other replicas")
+            format!("{name} may have lost data, so it copied what the other replicas have")
         }
         ChangeOutcome::Complete(_) if world.topology.has_single_copies() => format!(
             "{name} cannot tell whether it lost data, and no other node has a copy of its keys"
