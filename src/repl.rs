@@ -68,7 +68,7 @@ pub(crate) use self::ui::run_ui;
 use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, ParsedCommand, Response};
 use crate::session::Session;
-use crate::session::input::{Input, LostStep, parse_line};
+use crate::session::input::{Input, LostStep, parse_line, parse_typed};
 use crate::session::progress::NoProgress;
 use crate::session::save::SaveTarget;
 use crate::session::simulation::Simulation;
@@ -94,7 +94,15 @@ impl Repl {
     /// Parses a line, runs its statements and prints their results. Fails only if these cannot be
     /// written.
     fn run_line(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
-        for input in parse_line(line) {
+        self.run_statements(parse_line(line), driver)
+    }
+
+    fn run_statements(
+        &mut self,
+        statements: impl Iterator<Item = Input>,
+        driver: &mut dyn Driver,
+    ) -> io::Result<Flow> {
+        for input in statements {
             self.poll_sync_timer(driver)?;
             if driver.bails() {
                 break;
@@ -220,7 +228,7 @@ impl Repl {
     /// Runs a line that a person has typed, then syncs the data directory.
     fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         self.console.interrupt.set(false);
-        let flow = self.run_line(line, driver)?;
+        let flow = self.run_statements(parse_typed(line), driver)?;
 
         // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction. So
         // spoil that transaction, unless it is spoiled already.

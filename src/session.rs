@@ -29,11 +29,13 @@ pub use self::interrupt::CtrlC;
 use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
-use crate::command::grammar::{HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand};
+use crate::command::grammar::{
+    HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand, TransactionCommand,
+};
 use crate::command::numbers::counted_keys;
 use crate::command::{
     Command, CommandBackend, CommandError, CommandResult, ParsedCommand, RealCluster, Response,
-    UsageError, escape,
+    UsageError, escape, node_list,
 };
 
 /// A cluster that runs the statements of one user.
@@ -87,6 +89,7 @@ impl dyn Session + '_ {
     /// [spoils](input) its transaction, which then cannot commit.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| Ok(self.check_not_ambiguous(&parsed.command, text)?));
+        input.retain_guesses(|guess| self.would_accept(guess));
         let Input { typed, parsed } = input;
         let parsed = match parsed {
             Ok(parsed) => parsed,
@@ -211,6 +214,41 @@ impl dyn Session + '_ {
             (Some(RealCluster::Nodes), _) => Response::HelpOnNodes(about),
             (Some(_), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
             _ => Response::Help(about),
+        }
+    }
+
+    /// Returns false if a command is not available here, or is about a node, a transaction or
+    /// clients that the session does not have.
+    fn would_accept(&mut self, ParsedCommand { spec, mut command, .. }: ParsedCommand) -> bool {
+        if let Some(kind @ RealCluster::Nodes) = self.real_cluster()
+            && kind.alternative(spec).is_some()
+        {
+            return false;
+        }
+
+        match &command {
+            Command::Transaction(TransactionCommand::Begin { .. }) => {
+                self.backend().runs_transactions()
+            }
+            Command::Transaction(
+                TransactionCommand::Switch { name }
+                | TransactionCommand::Commit { name, .. }
+                | TransactionCommand::Abort { name },
+            ) => match name {
+                Some(name) => self.transactions().is_some_and(|open| open.names().contains(name)),
+                None => self.is_in_transaction(),
+            },
+            Command::Simulator(SimulatorCommand::StopClients) => self
+                .simulation()
+                .is_none_or(|simulation| simulation.cluster().inspect().workload().is_running()),
+            _ => {
+                let nodes = self.backend().node_names();
+                let accepts_groups = command.accepts_zones();
+                command.nodes_mut().into_iter().all(|name| {
+                    let is_role = name.starts_with('@');
+                    nodes.contains(name) || is_role || accepts_groups && node_list::is_group(name)
+                })
+            }
         }
     }
 

@@ -19,9 +19,9 @@ use super::settings::Conflict;
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
     NotHere { command: &'static str, place: &'static str, instead: String },
-    /// No command has this name. `suggestion` is the whole line with the command that was
-    /// probably meant.
-    UnknownCommand { typed: String, suggestion: Option<String> },
+    /// No command has this name. `guesses` are valid lines that the user may have meant, the best
+    /// first. `similar` is a command whose help may tell more.
+    UnknownCommand { typed: String, guesses: Vec<String>, similar: Option<&'static str> },
     /// A shell command was typed at the prompt. `line` is its shell form.
     ShellCommand { typed: String, line: String },
     /// Neither a command nor a topic has this name.
@@ -151,9 +151,13 @@ impl UsageError {
             Self::NotHere { command, place, instead } => {
                 error(format!("`{command}` is not allowed in {place}")).hint(instead.to_owned())
             }
-            Self::UnknownCommand { typed, suggestion } => {
+            Self::UnknownCommand { typed, guesses, similar } => {
+                let otherwise = match similar {
+                    Some(command) => format!("type `help {command}` to see a similar command"),
+                    None => "type `help` to list the commands".to_owned(),
+                };
                 error(format!("unknown command '{typed}'"))
-                    .hint(did_you_mean(suggestion.as_deref(), "type `help` to list the commands"))
+                    .hint(did_you_mean(guesses.first().map(String::as_str), &otherwise))
             }
             Self::ShellCommand { typed, line } => {
                 error(format!("'{typed}' is a command for your shell, not for this prompt"))

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::grammar::{self, ArgKind, Args, Command, Effect, Need, Spec};
-use super::split::{Statement, Word, joined};
+use super::split::{self, Statement, Word, joined};
 use super::{UsageError, escape, settings, suggest, topics};
 
 /// A command with its specification.
@@ -74,76 +74,70 @@ fn spec_named(name: &Word) -> Option<&'static Spec> {
     str::from_utf8(&name.bytes).ok().and_then(grammar::find)
 }
 
-/// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.
-fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
-    let typed = escape::abbreviated(&typed.bytes);
-    if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
-        return shell_command(typed, arguments);
+/// Returns the error for an unknown command, with guesses at the line that was meant.
+fn unknown_command(word: &Word, arguments: &[Word]) -> UsageError {
+    let typed = escape::abbreviated(&word.bytes);
+    if SUBCOMMANDS.contains(&typed.as_str()) {
+        return shell_command(typed.clone(), &format!("{typed} {}", joined(arguments)));
+    }
+    let names_command = arguments.first().and_then(spec_named).is_some();
+    if typed == "kvsim" && !names_command {
+        return shell_command(typed, &joined(arguments));
     }
 
-    let suggestion = suggest_line(&typed, arguments);
-    UsageError::UnknownCommand { typed, suggestion }
+    let (lines, similar) = guess(&typed, arguments);
+    let lines = lines.iter().map(|line| line.trim_end().to_owned());
+    let guesses = lines.filter(|line| parse_guess(line).is_some()).collect();
+    UsageError::UnknownCommand { typed, guesses, similar }
 }
 
-/// Guesses the line that the user meant by the unknown command `typed`.
-fn suggest_line(typed: &str, arguments: &[Word]) -> Option<String> {
-    // A Redis command is translated with its arguments, up to the first one that is too long.
-    let words = arguments.iter().map(|word| word.as_typed().into_owned());
-    let short_words: Vec<String> = words.take_while(|word| word.len() <= MAX_REPEATED).collect();
-    if let Some(line) = suggest::from_redis(typed, &short_words) {
-        return Some(line);
-    }
-
-    let command = match suggest::synonym(typed) {
-        Some(command) => command,
+/// Returns the lines that the unknown command `typed` may mean, the best first, and the most
+/// similar command. The lines may be invalid.
+fn guess(typed: &str, arguments: &[Word]) -> (Vec<String>, Option<&'static str>) {
+    let rest = joined(arguments);
+    let mut lines: Vec<String> = suggest::translate(typed, arguments).into_iter().collect();
+    let similar = match suggest::synonym(typed) {
+        Some(command) => Some(command),
+        // Its arguments would mean something else to the counterpart.
+        None if let Some(command) = suggest::counterpart(typed) => return (lines, Some(command)),
         None if let Some(setting) = settings::find(typed) => {
-            let name = Word { bytes: setting.name.into(), quoted: false };
-            return Some(with_arguments("config", std::iter::once(name).chain(arguments.to_vec())));
+            return (vec![format!("config {} {rest}", setting.name)], Some("config"));
         }
-        None if topics::find(typed).is_some() => return Some(format!("help {typed}")),
-        None => grammar::nearest(typed)?,
+        None if topics::find(typed).is_some() => return (vec![format!("help {typed}")], None),
+        None => grammar::nearest(typed),
     };
 
-    // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
-    let arguments =
-        arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
-    Some(with_arguments(command, arguments.cloned()))
+    if let Some(command) = similar {
+        // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
+        let without_node = rest.strip_prefix("node ").filter(|_| command.ends_with("node"));
+        lines.push(format!("{command} {}", without_node.unwrap_or(&rest)));
+    }
+
+    // The command may come second, as in `stop clients`, `list nodes` and `kvsim get apple`.
+    let second = arguments.first().and_then(spec_named);
+    if let Some(spec) = second {
+        let swapped = format!("{rest} {typed}");
+        let is_swapped = spec.takes(ArgKind::Clients) && parse_guess(&swapped).is_some();
+        lines.push(if is_swapped { swapped } else { rest });
+    }
+
+    let similar = similar.or(second.map(|spec| spec.name));
+    lines.extend(similar.map(str::to_owned));
+    (lines, similar)
 }
 
-/// Returns `command` with the `arguments`, or only its name if that line is long or would not
-/// parse.
-fn with_arguments(command: &str, arguments: impl Iterator<Item = Word>) -> String {
-    let name = Word { bytes: command.into(), quoted: false };
-    let words: Vec<Word> = std::iter::once(name).chain(arguments).collect();
-    let line = joined(&words);
-    if line.len() <= MAX_REPEATED && parse(Statement { words, commented: false }).is_ok() {
-        line
-    } else {
-        command.to_owned()
+/// Returns the command of a guessed line, or `None` if the line is invalid or too long to offer.
+pub(crate) fn parse_guess(line: &str) -> Option<ParsedCommand> {
+    if line.len() > MAX_REPEATED {
+        return None;
     }
+    parse(split::statements(line.as_bytes()).ok()?.next()?.ok()?).ok()
 }
 
-/// Returns the error for `ui` or `kvsim ..`, suggesting the equivalent prompt command if there is
-/// one.
-fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
-    // The words that follow `kvsim` in a shell.
-    let mut words = Vec::new();
-    if typed != "kvsim" {
-        words.push(Word { bytes: typed.clone().into(), quoted: false });
-    }
-    words.extend_from_slice(arguments);
-
-    if let Some((first, rest)) = words.split_first() {
-        let command = first.as_typed();
-        if grammar::find(&command).is_some() {
-            let suggestion = Some(with_arguments(&command, rest.iter().cloned()));
-            return UsageError::UnknownCommand { typed, suggestion };
-        }
-    }
-
-    let line = joined(&words);
-    let line = if line.len() <= MAX_REPEATED { &line } else { ".." };
-    UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() }
+/// Returns the error for a command of the shell. `arguments` are the words after `kvsim`.
+fn shell_command(typed: String, arguments: &str) -> UsageError {
+    let arguments = if arguments.len() <= MAX_REPEATED { arguments } else { ".." };
+    UsageError::ShellCommand { typed, line: format!("kvsim {arguments}").trim_end().to_owned() }
 }
 
 /// The longest line that a suggestion repeats.

@@ -4,6 +4,8 @@
 //! divided by the longer length. Two words are near if it is at most 0.4. So `pt` finds `put`,
 //! which Jaro-Winkler misses.
 
+use super::split::Word;
+
 /// The longest word that is compared, in characters. This bounds the work, which is quadratic.
 const MAX_COMPARED: usize = 32;
 
@@ -16,13 +18,16 @@ pub(crate) fn synonym(typed: &str) -> Option<&'static str> {
 /// Commands, and the words that people try for them.
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("get", &["read", "fetch", "cat"]),
-    ("put", &["write", "insert", "store", "update", "save"]),
+    ("put", &["write", "insert", "store", "update"]),
     ("del", &["delete", "rm", "unset", "unlink"]),
     ("incr", &["incrby", "increment"]),
     ("begin", &["multi", "transaction", "txn"]),
     ("commit", &["exec", "end"]),
     ("abort", &["discard"]),
-    ("keys", &["ls", "list"]),
+    ("keys", &["ls", "list", "scan"]),
+    ("ttl", &["expire", "pttl"]),
+    ("dump", &["export", "backup"]),
+    ("load", &["import"]),
     ("mput", &["mset"]),
     ("count", &["dbsize"]),
     ("stats", &["info"]),
@@ -37,49 +42,78 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("heal", &["fix", "mend", "reconnect"]),
     ("advance", &["sleep", "tick"]),
     ("clients", &["traffic", "load-test", "workload", "stress"]),
+    ("back", &["rewind"]),
     ("check", &["verify", "validate"]),
     ("demo", &["tutorial", "tour"]),
     ("help", &["man"]),
     ("clock", &["time", "now"]),
 ];
 
-/// Translates a Redis command whose counterpart takes other arguments. For example, `setex a 5`
-/// becomes `put a VALUE --ttl 5s`: a missing argument stays as a placeholder.
-pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
-    let (_, names, template) =
-        REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
-    let words: Vec<_> = template.split(' ').map(|word| fill_in(word, names, arguments)).collect();
-    Some(words.join(" "))
+/// Translates a line that kvsim spells differently, such as the Redis command `setex a 5 red`.
+pub(crate) fn translate(command: &str, arguments: &[Word]) -> Option<String> {
+    TRANSLATIONS.iter().find_map(|(pattern, template)| {
+        let (name, placeholders) = pattern.split_once(' ').unwrap_or((pattern, ""));
+        if !name.eq_ignore_ascii_case(command) {
+            return None;
+        }
+        let values = match_words(placeholders, arguments)?;
+        let words: Vec<_> = template.split(' ').map(|word| fill_in(word, &values)).collect();
+        Some(words.join(" "))
+    })
 }
 
-/// Replaces the placeholder in a `word` of a template with the argument of that name.
-fn fill_in(word: &str, names: &[&str], arguments: &[String]) -> String {
-    for (name, argument) in names.iter().zip(arguments) {
-        if !word.contains(name) {
-            continue;
-        }
-        // Two minus signs cancel: `decrby a -5` is `incr a 5`.
-        if word == "-N"
-            && let Some(positive) = argument.strip_prefix('-')
-        {
-            return positive.to_owned();
-        }
-        return word.replace(name, argument);
+/// Returns the kvsim command that [`translate`] uses for lines that begin with `command`.
+pub(crate) fn counterpart(command: &str) -> Option<&'static str> {
+    let first_word = |line: &'static str| line.split(' ').next().unwrap_or(line);
+    let mut translations = TRANSLATIONS.iter();
+    let (_, template) =
+        translations.find(|(pattern, _)| first_word(pattern).eq_ignore_ascii_case(command))?;
+    Some(first_word(template))
+}
+
+/// Pairs each word of `pattern` with its argument, or returns `None` if they do not match. A word
+/// in upper case is a placeholder, and `N` stands for an integer.
+fn match_words<'a>(pattern: &'a str, arguments: &[Word]) -> Option<Vec<(&'a str, String)>> {
+    if pattern.split_whitespace().count() != arguments.len() {
+        return None;
     }
-    word.to_owned()
+    let mut values = Vec::new();
+    for (name, argument) in pattern.split_whitespace().zip(arguments) {
+        let value = argument.as_typed().into_owned();
+        match name {
+            "N" if value.parse::<i64>().is_err() => return None,
+            "N" | "KEY" | "VALUE" => values.push((name, value)),
+            keyword if keyword.eq_ignore_ascii_case(&value) => {}
+            _ => return None,
+        }
+    }
+    Some(values)
 }
 
-/// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the
-/// wrong command.
-const REDIS: &[(&str, &[&str], &str)] = &[
-    ("decr", &["KEY"], "incr KEY -1"),
-    ("decrby", &["KEY", "N"], "incr KEY -N"),
-    ("setnx", &["KEY", "VALUE"], "put KEY VALUE --if-absent"),
-    ("setex", &["KEY", "N", "VALUE"], "put KEY VALUE --ttl Ns"),
-    ("expire", &["KEY", "N"], "put KEY VALUE --ttl Ns"),
-    ("scan", &[], "keys"),
-    ("flushall", &[], "clear --data"),
-    ("flushdb", &[], "clear --data"),
+/// Replaces the placeholder in a `word` of a template with its value.
+fn fill_in(word: &str, values: &[(&str, String)]) -> String {
+    let Some((name, value)) = values.iter().find(|(name, _)| word.contains(name)) else {
+        return word.to_owned();
+    };
+    // Two minus signs cancel: `decrby a -5` is `incr a 5`.
+    match value.strip_prefix('-') {
+        Some(positive) if word == "-N" => positive.to_owned(),
+        _ => word.replace(name, value),
+    }
+}
+
+/// Lines that people type, most of them from Redis, and their kvsim equivalents.
+const TRANSLATIONS: &[(&str, &str)] = &[
+    ("decr KEY", "incr KEY -1"),
+    ("decrby KEY N", "incr KEY -N"),
+    ("setnx KEY VALUE", "put KEY VALUE --if-absent"),
+    ("setex KEY N VALUE", "put KEY VALUE --ttl Ns"),
+    ("put KEY VALUE nx", "put KEY VALUE --if-absent"),
+    ("put KEY VALUE ex N", "put KEY VALUE --ttl Ns"),
+    ("put KEY VALUE px N", "put KEY VALUE --ttl Nms"),
+    ("flushall", "clear --data"),
+    ("flushdb", "clear --data"),
+    ("stop", "clients stop"),
 ];
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.

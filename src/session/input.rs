@@ -4,11 +4,15 @@
 //! A statement that cannot be parsed, or that a driver refuses, still reaches the session, because
 //! it may be a step of a transaction. In `begin; putt a 1; put b 2; commit`, `b` must not be
 //! written without `a`. So the [`LostStep`] *spoils* the transaction, which then cannot commit.
+//!
+//! A failed `begin` opens a spoiled transaction for the same reason, even if it is misspelt. Only an
+//! unknown word that a person has typed alone does not: they see the error before they go on.
 
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
 
 use crate::command::grammar::{self, SessionCommand, Spec, TransactionCommand};
+use crate::command::parse::parse_guess;
 use crate::command::{
     Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest,
 };
@@ -54,6 +58,20 @@ pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
     }
 }
 
+/// Like [`parse_line`], for a line that a person has typed.
+pub fn parse_typed(line: &[u8]) -> impl Iterator<Item = Input> + '_ {
+    let is_alone = !line.contains(&b';') && !line.contains(&b'\n');
+    parse_line(line).map(move |mut input| {
+        if is_alone
+            && let Err(Refusal { step: Some(step), .. }) = &mut input.parsed
+            && input.typed.text.split_whitespace().next().and_then(grammar::find).is_none()
+        {
+            step.enters = None;
+        }
+        input
+    })
+}
+
 impl Input {
     fn new(text: String, parsed: Result<ParsedCommand, UsageError>) -> Input {
         let error = match parsed {
@@ -79,6 +97,15 @@ impl Input {
         {
             let step = LostStep::from_command(&parsed.command, &self.typed.text, &error);
             self.parsed = Err(Refusal { name: Some(parsed.spec.name.to_owned()), error, step });
+        }
+    }
+
+    /// If the command is unknown, drops the guesses at it that would not be accepted either.
+    pub fn retain_guesses(&mut self, mut is_accepted: impl FnMut(ParsedCommand) -> bool) {
+        if let Err(Refusal { error: CommandError::Usage(error), .. }) = &mut self.parsed
+            && let UsageError::UnknownCommand { guesses, .. } = error
+        {
+            guesses.retain(|line| parse_guess(line).is_some_and(&mut is_accepted));
         }
     }
 

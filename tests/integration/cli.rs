@@ -13,6 +13,7 @@ mod effects;
 mod error_hints;
 mod exit;
 mod files;
+mod guesses;
 mod hangup;
 mod help;
 mod interrupt;

@@ -212,11 +212,12 @@ fn suggested_line_parses() {
     ];
 
     for (typed, expected) in suggestions {
-        let Err(UsageError::UnknownCommand { suggestion: Some(meant), .. }) = parsed(typed) else {
+        let Err(UsageError::UnknownCommand { guesses, .. }) = parsed(typed) else {
             panic!("{typed}")
         };
+        let meant = guesses.first().expect(typed);
         assert_eq!(meant, expected, "{typed}: {meant}");
-        assert!(parsed(&meant).is_ok(), "{typed}: {meant}");
+        assert!(parsed(meant).is_ok(), "{typed}: {meant}");
     }
 }
 
