@@ -186,7 +186,7 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
     if format == OutputFormat::Json && error.is::<ReplError>() {
         let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
     } else {
-        eprint_line(&headline(&diagnostic));
+        eprint_line(&headline(&diagnostic, io::stderr().is_terminal()));
         if let Some(hint) = &diagnostic.hint {
             eprint_line(&format!("hint: {hint}"));
         }
@@ -222,7 +222,9 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
     // clap's text is reworded to look like every other error: a code, the problem, and a hint.
     let text = without_passwords(&error.render().to_string());
     let text = match text.strip_prefix("error: ") {
-        Some(rest) => format!("error[KV-E401]: {rest}"),
+        Some(rest) => {
+            headline(&Diagnostic::new(ErrorCode::Usage, rest), io::stderr().is_terminal())
+        }
         None => text,
     };
     let has_tip = text.contains("  tip: ");

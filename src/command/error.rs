@@ -14,7 +14,7 @@ use super::settings::Conflict;
 /// E401: a line is not a valid command. Nothing was changed.
 ///
 /// A field `typed` holds the user's input, escaped and usually abbreviated. `usage` is the
-/// command's syntax.
+/// part of the command's syntax that the error concerns.
 #[derive(Clone, Debug)]
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
@@ -29,7 +29,7 @@ pub enum UsageError {
     /// An argument is missing. `commented` is true if a comment ended the statement.
     MissingArgument { command: &'static str, usage: String, name: &'static str, commented: bool },
     /// There are too many arguments.
-    ExtraArgument { command: &'static str, usage: String, typed: String },
+    ExtraArgument { command: &'static str, typed: String, hint: String },
     /// An argument, or the value of a flag, is of the wrong kind.
     BadArgument { command: &'static str, usage: String, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
@@ -37,15 +37,10 @@ pub enum UsageError {
     /// The value of a flag or a setting is wrong, or conflicts with another.
     BadSetting { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
-    UnknownFlag {
-        command: &'static str,
-        usage: String,
-        typed: String,
-        nearest: Option<&'static str>,
-    },
+    UnknownFlag { command: &'static str, typed: String, nearest: Option<&'static str> },
     /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with
     /// another.
-    BadFlag { command: &'static str, usage: String, flag: &'static str, problem: &'static str },
+    BadFlag { command: &'static str, flag: &'static str, problem: &'static str },
     /// A quote is not closed.
     UnclosedQuote { quote: char },
     /// Text follows a closing quote without a space.
@@ -172,28 +167,27 @@ impl UsageError {
                 error(format!("`{command}` needs {name}"))
                     .hint(format!("usage: {usage}{}", comment_hint(*commented)))
             }
-            Self::ExtraArgument { command, usage, typed } => {
-                error(format!("`{command}` does not take '{typed}'"))
-                    .hint(format!("usage: {usage} (quote arguments that contain spaces)"))
+            Self::ExtraArgument { command, typed, hint } => {
+                error(format!("`{command}` does not take '{typed}'")).hint(hint)
             }
             Self::BadArgument { usage, typed, expected, .. } => {
                 error(format!("'{typed}' is not {expected}")).hint(format!("usage: {usage}"))
             }
             Self::BadLatency { typed, at, expected } => {
                 error(format!("'{typed}' is not a latency: expected {expected} at character {at}"))
-                    .hint("try `latency uniform:1,3`, or see `help latency`")
+                    .hint("try `latency 20ms`, or see `help latency`")
             }
             Self::NoClients => {
                 error("no clients are running".to_owned()).hint("start some with `clients`")
             }
             Self::BadSetting { problem, hint, .. } => error(problem.clone()).hint(hint),
-            Self::UnknownFlag { command, usage, typed, nearest } => {
-                let otherwise = format!("usage: {usage} (quote a value that begins with `--`)");
+            Self::UnknownFlag { command, typed, nearest } => {
+                let otherwise = format!("see `help {command}`, or quote the word if it is a value");
                 error(format!("`{command}` has no flag '{typed}'"))
                     .hint(did_you_mean(*nearest, &otherwise))
             }
-            Self::BadFlag { usage, flag, problem, .. } => {
-                error(format!("`{flag}` {problem}")).hint(format!("usage: {usage}"))
+            Self::BadFlag { command, flag, problem } => {
+                error(format!("`{flag}` {problem}")).hint(format!("see `help {command}`"))
             }
             Self::UnclosedQuote { quote } => {
                 error(format!("a {} is not closed, so the line was not run", quote_name(*quote)))

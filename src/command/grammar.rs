@@ -194,7 +194,7 @@ named_enum! {
         /// A percentage: `5%`.
         Percent = "a percentage from 0% to 100% (5%, 0.1%)",
         /// A latency distribution.
-        Latency = "a latency (const:1, uniform:1,3, exp:2)",
+        Latency = "a latency (20ms, uniform:1,3, exp:2)",
         /// A slowdown: `10x`.
         Factor = "how many times slower, from 1x to 10000x (10x, 1.5x)",
         /// The offset of a clock: `+400ms`.

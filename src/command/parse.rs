@@ -46,7 +46,7 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
         if !only_looks(Statement { words, commented })? {
             return Err(UsageError::BadArgument {
                 command: spec.name,
-                usage: spec.usage(),
+                usage: spec.short_usage(),
                 typed: escape::abbreviated(line.as_bytes()),
                 expected: ArgKind::Look.name(),
             });

@@ -69,9 +69,12 @@ impl Args {
         if spec.takes(ArgKind::Nodes) {
             join_nodes(&mut positional, spec);
         }
-        for word in positional {
+        let mut positional = positional.into_iter();
+        while let Some(word) = positional.next() {
             let index = spec.argument_index(args.arguments.len());
-            let Some(next) = spec.arguments.get(index) else { return Err(args.extra(&word)) };
+            let Some(next) = spec.arguments.get(index) else {
+                return Err(args.extra(word, positional));
+            };
             let argument = args.check(word, next.kind)?;
             args.arguments.push_back(argument);
         }
@@ -79,7 +82,7 @@ impl Args {
         if let Some(missing) = spec.missing(args.arguments.len()) {
             return Err(UsageError::MissingArgument {
                 command: spec.name,
-                usage: spec.usage(),
+                usage: spec.short_usage(),
                 name: missing.name,
                 commented,
             });
@@ -108,12 +111,7 @@ impl Args {
             if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
         let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
         let typed = escape::abbreviated(word);
-        Err(UsageError::UnknownFlag {
-            command: self.spec.name,
-            usage: self.spec.usage(),
-            typed,
-            nearest,
-        })
+        Err(UsageError::UnknownFlag { command: self.spec.name, typed, nearest })
     }
 
     /// Adds a flag. Its value is `inline_value` (`--ttl=5s`), or else the next word of `rest`.
@@ -126,7 +124,9 @@ impl Args {
         let value = match (flag.value, inline_value) {
             (None, None) => Vec::new(),
             (None, Some(_)) => return Err(self.bad_flag(flag.name, "takes no value")),
-            (Some(expected), Some(bytes)) => self.check(bytes.to_vec(), expected.kind)?,
+            (Some(expected), Some(bytes)) => {
+                self.check_flag_value(flag, bytes.to_vec(), expected.kind)?
+            }
             (Some(expected), None) => {
                 let problem = match expected.kind {
                     // A bare semicolon has ended the statement.
@@ -134,7 +134,7 @@ impl Args {
                     _ => "needs a value",
                 };
                 let word = rest.next().ok_or_else(|| self.bad_flag(flag.name, problem))?;
-                self.check(word.bytes, expected.kind)?
+                self.check_flag_value(flag, word.bytes, expected.kind)?
             }
         };
 
@@ -143,6 +143,21 @@ impl Args {
         }
         self.flags.push((flag.name, value));
         Ok(())
+    }
+
+    /// Like [`Args::check`], but the usage in an error also shows the flag.
+    fn check_flag_value(
+        &mut self,
+        flag: &Flag,
+        word: Vec<u8>,
+        kind: ArgKind,
+    ) -> Result<Vec<u8>, UsageError> {
+        self.check(word, kind).map_err(|mut error| {
+            if let UsageError::BadArgument { usage, .. } = &mut error {
+                *usage = format!("{usage} {}", flag.usage());
+            }
+            error
+        })
     }
 
     /// Checks that `word` is of this kind, and returns its normal spelling. Records the files that
@@ -163,7 +178,7 @@ impl Args {
             let expected = "a file name (only `load` and `dump` take `-`)";
             return Err(UsageError::BadArgument {
                 command: self.spec.name,
-                usage: self.spec.usage(),
+                usage: self.spec.short_usage(),
                 typed: "-".to_owned(),
                 expected,
             });
@@ -315,19 +330,46 @@ impl Args {
     pub(super) fn missing(&self, name: &'static str) -> UsageError {
         UsageError::MissingArgument {
             command: self.spec.name,
-            usage: self.spec.usage(),
+            usage: self.spec.short_usage(),
             name,
             commented: false,
         }
     }
 
-    /// Returns the error for an argument that the command does not take.
-    pub(super) fn extra(&self, word: &[u8]) -> UsageError {
-        UsageError::ExtraArgument {
-            command: self.spec.name,
-            usage: self.spec.usage(),
-            typed: escape::abbreviated(word),
-        }
+    /// Returns the error for an argument that the command does not take. `rest` are the arguments
+    /// after it.
+    pub(super) fn extra(
+        &self,
+        word: Vec<u8>,
+        rest: impl IntoIterator<Item = Vec<u8>>,
+    ) -> UsageError {
+        let Spec { name: command, arguments, .. } = *self.spec;
+        let typed = escape::abbreviated(&word);
+        let all: Vec<_> = self.arguments.iter().cloned().chain([word]).chain(rest).collect();
+        let words: Vec<_> =
+            all.iter().map(|bytes| Word { bytes: bytes.clone(), quoted: true }).collect();
+        let usage = self.spec.short_usage();
+
+        let hint = match arguments.last().map(|last| last.kind) {
+            _ if let Some(line) = suggest::translate(command, &words) => {
+                format!("did you mean `{}`?", escape::abbreviated(line.as_bytes()))
+            }
+            _ if command == "get" => "use `mget` for several keys, or quote the key".to_owned(),
+            Some(ArgKind::Value)
+                if self.spec.takes(ArgKind::Key) && all.len() > arguments.len() =>
+            {
+                let value = all[arguments.len() - 1..].join(&b' ');
+                format!(
+                    "quote the value: {}",
+                    escape::abbreviated(escape::quoted(&value).as_bytes())
+                )
+            }
+            Some(ArgKind::Key | ArgKind::Path) => {
+                format!("usage: {usage} (quote a name with spaces)")
+            }
+            _ => format!("usage: {usage}"),
+        };
+        UsageError::ExtraArgument { command, typed, hint }
     }
 
     /// Returns the error for a word that is not of this kind.
@@ -339,7 +381,7 @@ impl Args {
             }
             _ => UsageError::BadArgument {
                 command: self.spec.name,
-                usage: self.spec.usage(),
+                usage: self.spec.short_usage(),
                 typed,
                 expected: kind.name(),
             },
@@ -347,7 +389,7 @@ impl Args {
     }
 
     pub(super) fn bad_flag(&self, flag: &'static str, problem: &'static str) -> UsageError {
-        UsageError::BadFlag { command: self.spec.name, usage: self.spec.usage(), flag, problem }
+        UsageError::BadFlag { command: self.spec.name, flag, problem }
     }
 }
 

@@ -81,11 +81,7 @@ pub(super) fn plan(args: &mut Args) -> Result<Command, UsageError> {
 
     // The specification requires one name, and allows more only for the sake of `removenode`.
     if let Some(extra) = names.get(1) {
-        return Err(UsageError::ExtraArgument {
-            command: args.spec.name,
-            usage: args.spec.usage(),
-            typed: extra.clone(),
-        });
+        return Err(args.extra(extra.clone().into(), []));
     }
     Ok(Command::Operator(OperatorCommand::PlanAddNode {
         name: names[0].clone(),
@@ -114,7 +110,7 @@ pub(super) fn explain(args: &mut Args) -> Result<Command, UsageError> {
     if matches!(explained, "get" | "commit")
         && let Some(extra) = &second
     {
-        return Err(args.extra(extra));
+        return Err(args.extra(extra.clone(), []));
     }
     if explained == "commit" {
         let name = first.map(|name| escape::abbreviated(&name));

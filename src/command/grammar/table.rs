@@ -114,7 +114,7 @@ pub static SPECS: &[Spec] = &[
              it read has changed, it writes nothing. Either way the transaction ends. If the \
              outcome is unknown (KV-E202), `commit NAME` sends the same commit again.",
         )
-        .example("begin; mput a 1 b 2; commit")
+        .example("begin; put a 1; commit")
         .build(|args| {
             Ok(Command::Transaction(TransactionCommand::Commit {
                 name: args.optional_text(),
@@ -135,7 +135,7 @@ pub static SPECS: &[Spec] = &[
             "Makes NAME the current transaction, so that you can interleave several. Without NAME, \
              the next commands run outside any transaction, and the open ones stay open.",
         )
-        .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
+        .example("begin t1; begin t2; switch t1")
         .build(|args| {
             Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))
         }),
@@ -217,7 +217,7 @@ pub static SPECS: &[Spec] = &[
             "Lists all keys, those with a prefix (`keys user:*`), or those that one node holds. \
              The keys of `clients`, which begin with 'kvsim:client:', are only counted.",
         )
-        .example("keys node1")
+        .example("put apple 1; keys")
         .build(listings::keys),
     command(Data, "count", Need::Data, Looks, &[])
         .brief("count the keys")
@@ -360,7 +360,7 @@ pub static SPECS: &[Spec] = &[
              obsolete, not synced, or lost in its last crash. The node may be down. `help` \
              explains each word in the output, as in `help obsolete`.",
         )
-        .example("put apple red; put apple green; log node2")
+        .example("put apple red; log node2")
         .build(listings::log),
     command(Look, "cache", Need::Time, Looks, &[NAMED_NODE, OPTIONAL_COUNT])
         .brief("show a node's cache, and what it evicts next")
@@ -422,7 +422,6 @@ pub static SPECS: &[Spec] = &[
              share. The spread is the standard deviation of the loads. The cluster does not \
              change.",
         )
-        .example("balance --nodes 5 --vnodes 1,16,256")
         .build(build::balance),
     command(Look, "members", Need::Inspection, Looks, &[])
         .brief("show each node's view of the cluster")
@@ -431,14 +430,13 @@ pub static SPECS: &[Spec] = &[
             "Shows which nodes are believed to be up, suspect or down. Phi grows while a node is \
              silent, and at 8 the node is suspected.",
         )
-        .example("kill node2; advance 2500ms; members; members --as node3")
+        .example("kill node2; advance 5s; members")
         .build(|args| {
             Ok(Command::Inspect(InspectCommand::Members { seen_by: args.flag_text("--as") }))
         }),
     command(Look, "leader", Need::Inspection, Looks, &[])
         .brief("show the elected leader")
         .summary("Shows the leader, its term and the voters, or why there is no leader.")
-        .example("advance 1s; leader")
         .build(|_| Ok(Command::Inspect(InspectCommand::Leader))),
     command(Look, "metrics", Need::Inspection, Looks, &[])
         .brief("show latencies, messages, hints and repairs")
@@ -456,7 +454,7 @@ pub static SPECS: &[Spec] = &[
             option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
         ])
         .summary("Shows the latest events (20 by default).")
-        .example("advance 1s; events --kind elect")
+        .example("put apple 1; events")
         .build(|args| {
             let name = args.flag_text("--node");
             let kind = args.flag_text("--kind");
@@ -536,12 +534,12 @@ pub static SPECS: &[Spec] = &[
         .brief("cut the network between nodes")
         .repeats(1)
         .summary(
-            "Drops all messages between the sides, or only those from A to B with `A -> B`. A \
-             single side is cut off from all other nodes, even those added later. Otherwise, a \
-             node that is on no side can talk to all sides. Several partitions can be active at \
-             once. `zone:Z` stands for the nodes that are in a zone now.",
+            "Cuts nodes off from all others, even those added later. `node1,node2 | node3` drops \
+             the messages between these sides, and a node on neither can talk to both. `node1 -> \
+             node2` drops them in one direction. Several partitions can be active at once. \
+             `zone:Z` stands for the nodes that are in a zone now.",
         )
-        .example("partition node1,node2 | node3")
+        .example("partition node1")
         .build(|args| {
             // Join the words first, because spaces may surround `,` and `|`.
             let typed = args.texts().join(" ").into_bytes();
@@ -552,7 +550,7 @@ pub static SPECS: &[Spec] = &[
     command(Break, "heal", Need::Faults, Writes, &[HEAL_SCOPE])
         .brief("end the faults")
         .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
-        .example("heal network")
+        .example("partition node1; heal")
         .build(|args| {
             let scope = args.optional(HealScope::from_name);
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
@@ -574,10 +572,10 @@ pub static SPECS: &[Spec] = &[
     command(Break, "latency", Need::Faults, Writes, &[required("SPEC", ArgKind::Latency)])
         .brief("set the delay of messages")
         .summary(
-            "Sets how long messages take, in milliseconds. SPEC is `const:MS`, `uniform:FROM,TO`, \
-             `exp:RATE`, `pareto:XM,ALPHA`, `mix:P%PART+P%PART` or `file:PATH`.",
+            "Sets how long messages take. SPEC is a duration, or a distribution in milliseconds: \
+             `uniform:FROM,TO`, `exp:RATE`, `pareto:XM,ALPHA`, `mix:P%PART+P%PART` or `file:PATH`.",
         )
-        .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
+        .example("latency 20ms")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
     command(Break, "slow", Need::Faults, Writes, &[NODES, required("Nx", ArgKind::Factor)])
         .brief("slow a node down")
@@ -637,7 +635,7 @@ pub static SPECS: &[Spec] = &[
              looks, as in `watch stats`. It needs a terminal. For `back` and `save` it counts as \
              one `advance`. On real nodes it just polls.",
         )
-        .example("clients; kill node1; watch")
+        .example("clients; watch")
         .build(|args| Ok(Command::Session(SessionCommand::Watch { line: args.optional_text() }))),
     command(Time, "wait", Need::Time, Waits, &[required("failover", ArgKind::Failover)])
         .brief("wait until a failed node is replaced")
@@ -654,7 +652,6 @@ pub static SPECS: &[Spec] = &[
         .brief("advance to the next event")
         .on_engines(REAL_TIME)
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
-        .example("kill node2; step 3")
         .build(|args| {
             Ok(Command::Simulator(SimulatorCommand::Step {
                 count: args.optional(whole_number).unwrap_or(1),
@@ -714,7 +711,7 @@ pub static SPECS: &[Spec] = &[
              and 1 in 16 is an `incr`, so that `check` can count lost writes. See also `kvsim \
              guide load`.",
         )
-        .example("clients; advance 5s; kill node2; advance 5s; clients stop")
+        .example("clients; advance 5s; clients stop")
         .build(build::clients),
     command(Ring, "config", Need::Time, Writes, &[SETTING, OPTIONAL_VALUE])
         .brief("show or change a setting")
@@ -730,7 +727,7 @@ pub static SPECS: &[Spec] = &[
              directory, that works only in the session that created it. A data directory stores \
              `sync` and `cache-entries` for later sessions.",
         )
-        .example("config cache-entries 3")
+        .example("config sync always")
         .build(build::config),
     command(Time, "sweep", Need::Session, Looks, &[required("NAME", ArgKind::Setting), VALUE])
         .brief("replay this session with several values of a setting")
@@ -763,7 +760,7 @@ pub static SPECS: &[Spec] = &[
             "Shows or sets how many replicas must respond to a read or a write: a number, `quorum` \
              or `all`. `strong` means `quorum`, and `eventual` means 1.",
         )
-        .example("consistency --read one --write quorum")
+        .example("consistency one")
         .build(|args| {
             let both = args.optional(units::level);
             let read = args.flag("--read", units::level).or(both);
@@ -784,7 +781,6 @@ pub static SPECS: &[Spec] = &[
     command(Session, "history", Need::Session, Looks, &[OPTIONAL_COUNT])
         .brief("list the lines that you typed")
         .summary("Shows the most recently typed lines (20 by default).")
-        .example("history 5")
         .build(|args| {
             Ok(Command::Session(SessionCommand::History {
                 limit: args.optional(count).unwrap_or(20),
@@ -817,7 +813,7 @@ pub static SPECS: &[Spec] = &[
             "Lists the lessons, or starts one on a separate cluster. In a lesson you can also type \
              `hint`, `again`, `solution`, `next` and `leave`.",
         )
-        .example("lesson 4")
+        .example("lesson 1")
         .build(|args| Ok(Command::Session(SessionCommand::Lesson { name: args.optional_text() }))),
     command(Session, "save", Need::Session, Looks, &[FILE])
         .brief("save the session as a page or a script")

@@ -3,7 +3,7 @@
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, pad_str};
-use kvsim_sim::api::Diagnostic;
+use kvsim_sim::api::{Diagnostic, ErrorCode};
 
 use super::TimeBase;
 use crate::command::escape;
@@ -99,7 +99,7 @@ impl TextWriter {
 
     /// Adds an error message, with its hint on a line of its own.
     pub(crate) fn failure(&mut self, error: &Diagnostic) {
-        self.error(&headline(error));
+        self.error(&headline(error, self.style.terminal));
         self.hint(error);
     }
 
@@ -223,8 +223,10 @@ impl TextWriter {
 }
 
 /// Returns the first line of an error: `error[KV-E136]: node2 is down`.
-pub(crate) fn headline(error: &Diagnostic) -> String {
+pub(crate) fn headline(error: &Diagnostic, is_terminal: bool) -> String {
     match error.code {
+        // Nobody looks up the code of a typing mistake, but a program may match it.
+        Some(ErrorCode::Usage) if is_terminal => format!("error: {}", error.sentence()),
         Some(code) => format!("error[{code}]: {}", error.sentence()),
         None => error.sentence(),
     }

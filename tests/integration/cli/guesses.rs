@@ -90,3 +90,19 @@ fn line_that_would_fail_is_not_offered() {
     let (_, errors) = typed(&["swich t1"]);
     assert!(errors[0]["message"].as_str().expect("a message").contains("`help switch`"));
 }
+
+#[test]
+fn usage_hint_fits_the_slip() {
+    for (slip, expected) in [
+        ("put name Alice Johnson", "quote the value: \"Alice Johnson\""),
+        ("explain put name Alice B Johnson", "quote the value: \"Alice B Johnson\""),
+        ("set a 1 EX 5", "did you mean `put a 1 --ttl 5s`?"),
+        ("get a b", "use `mget` for several keys, or quote the key"),
+        ("put name", "usage: put KEY VALUE"),
+        ("put a 1 --ttl 5", "usage: put KEY VALUE --ttl D"),
+        ("put a 1 --ttl", "see `help put`"),
+        ("clients many", "usage: clients [N|stop]"),
+    ] {
+        assert_eq!(hint(slip), expected, "{slip}");
+    }
+}

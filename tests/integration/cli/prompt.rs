@@ -94,6 +94,19 @@ fn first_ring_change_is_explained_once() {
 }
 
 #[test]
+fn usage_error_has_no_code_on_a_terminal() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put a; kill node9; exit\r").expect("keys");
+    let (output, _) = rest_of(terminal);
+    assert!(output.contains("error: `put` needs VALUE"), "{output}");
+    assert!(output.contains("error[KV-E133]: "), "{output}");
+
+    let (output, _) = rest_of(spawn(folder.path(), &["--nodes", "many"]));
+    assert!(output.starts_with("error: invalid value"), "{output}");
+}
+
+#[test]
 fn first_put_is_explained_once() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
