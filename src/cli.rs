@@ -8,6 +8,7 @@
 //! `tests/integration/cli/help.rs` (help, completions, man pages).
 
 mod help;
+mod keys;
 mod real;
 mod run;
 mod setting_flags;
@@ -28,6 +29,7 @@ use kvsim_core::types::MAX_NODES;
 use kvsim_sim::api::ClusterConfig;
 use kvsim_sim::api::balance::MAX_RINGS;
 
+use self::keys::KeyCommand;
 pub use self::run::print_error;
 use self::shared::{
     BailFlag, ConnectFlags, EngineFlags, FormatFlag, SaveFlag, SharedFlags, StorageFlags, TrustFlag,
@@ -35,7 +37,7 @@ use self::shared::{
 use self::sweep::SweepFlags;
 use crate::benchmark;
 use crate::command::{
-    FileAccess, escape, grammar, parse, paths, script_header, settings, split, topics, units,
+    FileAccess, escape, grammar, paths, script_header, settings, suggest, topics, units,
 };
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
@@ -71,7 +73,8 @@ pub fn main() -> ExitCode {
 
 /// Returns the definition of all arguments.
 fn command() -> Command {
-    setting_flags::all(Cli::command()).mut_subcommands(|subcommand| {
+    let program = setting_flags::all(Cli::command()).subcommands(keys::subcommands());
+    program.mut_subcommands(|subcommand| {
         let subcommand = setting_flags::for_subcommand(subcommand);
         match subcommand.get_name() {
             "benchmark" => subcommand.mut_args(reworded_for_benchmark),
@@ -95,6 +98,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
 fn resolve_flags(matches: &ArgMatches) -> Result<Cli, clap::Error> {
     // If there is a subcommand, clap has put the shared flags into its fields instead.
     let mut cli = Cli::from_arg_matches(matches)?;
+    if let Some(command) = KeyCommand::from_matches(matches)? {
+        cli.action = Some(CliCommand::Keys(Box::new(command)));
+    }
     if let Some(action) = &cli.action {
         cli.shared = action.shared_flags();
     }
@@ -181,72 +187,26 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds a hint to the errors of `kvsim put a 1`, `kvsim --demo 1` and `kvsim FILE`.
+/// Adds a hint to the errors of `kvsim kill node1`, `kvsim --demo 1` and `kvsim FILE`.
 fn with_hint(error: clap::Error, arguments: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
         return error;
     };
-    let (flags, words) = split_before(&arguments[1..], &unknown);
 
     let hint = if grammar::find(&unknown).is_some() {
-        prompt_command_hint(&unknown, flags, words)
+        "start `kvsim`, and type it at the prompt".to_owned()
     } else if arguments.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
         format!("to show one chapter, run `kvsim demo {unknown}`")
     } else if Path::new(&unknown).is_file() {
-        format!("to run a script, use `kvsim run {}`", prompt_line(words))
+        format!("to run a script, use `kvsim run {}`", escape::word(unknown.as_bytes()))
+    } else if let Some(spec) =
+        suggest::synonym(&unknown).or(grammar::nearest(&unknown)).and_then(keys::find)
+    {
+        format!("use `kvsim {}`", spec.short_usage())
     } else {
         return error;
     };
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
-}
-
-/// Explains how to run the prompt command `name`, which the user took for a subcommand.
-///
-/// For `kvsim --seed 7 put a 1`, `name` is `put`, `flags` is `--seed 7` and `words` is `put a 1`.
-/// The hint then suggests `echo 'put a 1' | kvsim --seed 7`.
-fn prompt_command_hint(name: &str, flags: &[OsString], words: &[OsString]) -> String {
-    // `--data-dir` and all that follows it belong to the program, not to the command.
-    let (words, trailing_flags) = split_before(words, "--data-dir");
-    let line = prompt_line(words);
-    if !is_valid_line(&line) {
-        return format!(
-            "it is a prompt command with other arguments (see `kvsim -c 'help {name}'`)"
-        );
-    }
-
-    // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
-    let program = prompt_line(&[&["kvsim".into()], flags, trailing_flags].concat());
-    let line = line.replace('\'', r"'\''");
-    format!("start `kvsim` and type it there, or run `echo '{line}' | {program}`")
-}
-
-/// Splits `words` before the first occurrence of `separator`, or at the end if there is none.
-fn split_before<'a>(words: &'a [OsString], separator: &str) -> (&'a [OsString], &'a [OsString]) {
-    let index = words.iter().position(|word| word == separator).unwrap_or(words.len());
-    words.split_at(index)
-}
-
-/// Returns true if the prompt can parse `line`.
-fn is_valid_line(line: &str) -> bool {
-    let Ok(mut statements) = split::statements(line.as_bytes()) else { return false };
-    statements.all(|statement| statement.and_then(parse).is_ok())
-}
-
-/// Joins arguments into a line for the prompt.
-fn prompt_line(words: &[OsString]) -> String {
-    words.iter().map(prompt_word).collect::<Vec<_>>().join(" ")
-}
-
-/// Quotes an argument for the prompt. A flag keeps its dashes outside the quotes.
-fn prompt_word(word: &OsString) -> String {
-    let bytes = word.as_encoded_bytes();
-    let dash_count = bytes.iter().take(2).take_while(|byte| **byte == b'-').count();
-    let (dashes, name) = bytes.split_at(dash_count);
-    if name.first().is_some_and(u8::is_ascii_alphabetic) {
-        escape::escaped(dashes) + &escape::word(name)
-    } else {
-        escape::word(bytes)
-    }
 }
 
 /// A distributed key-value store for learning: use it, break it, rewind it.
@@ -292,6 +252,9 @@ struct Cli {
 
 #[derive(Subcommand, Clone, Debug)]
 enum CliCommand {
+    /// `put`, `get` and the others, which [`keys`] adds.
+    #[command(skip)]
+    Keys(Box<KeyCommand>),
     /// Run a script (in memory, unless you give `--data-dir`)
     Run {
         /// The script, or `-` for standard input
@@ -450,6 +413,7 @@ impl CliCommand {
     fn shared_flags(&self) -> SharedFlags {
         let none = SharedFlags::default();
         match self.clone() {
+            Self::Keys(command) => command.shared,
             Self::Run { shared, .. } => *shared,
             Self::Demo { save, .. } => SharedFlags { save, ..none },
             Self::Lesson { format, trust, save, .. } | Self::Sweep { format, trust, save, .. } => {
@@ -518,10 +482,11 @@ impl Cli {
             _ => {}
         }
 
-        // Only the prompt and a node have a data directory by default.
+        // Only the prompt, its commands on keys and a node have a data directory by default.
         let is_prompt = self.commands.is_none() && self.action.is_none();
-        let is_node = matches!(self.action, Some(CliCommand::Node { .. }));
-        let has_directory = storage.data_dir.is_some() || is_prompt || is_node;
+        let has_default =
+            matches!(self.action, Some(CliCommand::Keys(_) | CliCommand::Node { .. }));
+        let has_directory = storage.data_dir.is_some() || is_prompt || has_default;
         if storage.recover.is_some() && !has_directory {
             return Err("`--recover` requires `--data-dir`".into());
         }
@@ -665,10 +630,11 @@ fn subcommand_name(name: &str) -> Result<String, String> {
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
-  KVSIM_DATA_DIR  The default data directory, for the prompt only (not scripts)
+  KVSIM_DATA_DIR  The default data directory, except for scripts
   KVSIM_PASSWORD  The password for `--connect` (KVSIM_USER is the user)
   NO_COLOR        Disables colour, if set and not empty
   RUST_LOG        What `kvsim node` logs: off, warn, info (default) or debug
 
 Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,
-3 a check could not decide. Inside kvsim, `help` lists the commands.";
+3 a check could not decide, 4 a key was not found (as with `kvsim get`).
+Inside kvsim, `help` lists the commands.";

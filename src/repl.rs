@@ -34,6 +34,7 @@ mod output;
 mod prompt;
 mod sandbox;
 mod script;
+mod shell;
 pub(crate) mod signal;
 pub(crate) mod spinner;
 mod standalone;
@@ -88,6 +89,8 @@ pub(crate) struct Repl {
     trusts_scripts: bool,
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
+    /// True to omit the closing message.
+    is_quiet: bool,
 }
 
 impl Repl {
@@ -260,6 +263,7 @@ impl Repl {
             save_at_end,
             trusts_scripts,
             sourcing: Vec::new(),
+            is_quiet: options.only_reads,
         }
     }
 
@@ -267,6 +271,8 @@ impl Repl {
     pub(crate) fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
         let status = if options.is_interactive() {
             prompt::run(&mut self)
+        } else if let LineSource::Shell(line) = &options.input {
+            shell::run(&mut self, line)
         } else {
             let handles_ctrl_c = true;
             self.run_script(options, handles_ctrl_c)
@@ -339,7 +345,9 @@ impl Repl {
             self.console.output.note(&note);
         }
         let closed = self.session.close();
-        if let Ok(Some(line)) = &closed {
+        if let Ok(Some(line)) = &closed
+            && !self.is_quiet
+        {
             self.console.output.notice(line);
         }
 

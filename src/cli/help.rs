@@ -61,10 +61,10 @@ A distributed key-value store for learning: use it, break it, rewind it.
   kvsim benchmark    measure performance on this machine
   kvsim lesson       learn with questions and exercises
   kvsim ui           watch a cluster in the browser
+  kvsim get KEY      read a key of the prompt's cluster (`kvsim put` writes one)
   kvsim run FILE     run a script (`kvsim -c 'put a 1; get a'` runs one line)
   kvsim sweep        run a script with several settings, and plot the results
   kvsim node PORT    run a node as a real process (`kvsim client` talks to it)
-  kvsim balance      show how evenly keys spread over the nodes
 
 Options: --nodes N, --replicas N, --data-dir DIR, --ephemeral (keep no files)
 `kvsim help all` lists every option, and `kvsim help quorum` explains a term.

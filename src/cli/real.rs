@@ -182,6 +182,7 @@ fn open_session(
     };
     notes.extend(ignored_settings(&options.simulation.given, &cluster));
     let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
+    let opening = if options.has_banner() { opening } else { Vec::new() };
     output.greet(&opening, &notes, suggestions);
 
     let version = cluster.version.clone();

@@ -15,7 +15,7 @@ use super::{Cli, CliCommand, command, help, real};
 use crate::benchmark;
 use crate::command::render::{headline, json};
 use crate::command::wrap::widest;
-use crate::command::{CommandError, escape, paths};
+use crate::command::{CommandError, Effect, escape, parse, paths, split};
 use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
@@ -58,6 +58,17 @@ fn run_subcommand(
             repl::demo(None, !no_pause, &options(LineSource::File(file)))?
         }
         CliCommand::Run { file, .. } => run_session(shared, &options(file_or_stdin(file)))?,
+        CliCommand::Keys(command) => {
+            // Reject a mistake before a directory is created for it.
+            let line = split::joined(&command.statement.words);
+            let parsed = parse(command.statement);
+            let effect = parsed.map_err(|error| ReplError::Script(error.into()))?.effect;
+            let options = options(LineSource::Shell(line));
+            run_session(
+                shared,
+                &SessionOptions { only_reads: effect != Effect::Writes, ..options },
+            )?
+        }
         CliCommand::Sweep { flags, .. } => {
             let sweep = flags.sweep(matches).map_err(|error| ReplError::Script(error.into()))?;
             let input = match flags.file {

@@ -50,7 +50,7 @@ pub(super) fn given(matches: &ArgMatches) -> Overrides {
     SETTINGS.iter().filter_map(value).cloned().collect()
 }
 
-fn add(command: Command, takes: fn(&Setting) -> bool) -> Command {
+pub(super) fn add(command: Command, takes: impl Fn(&Setting) -> bool) -> Command {
     let defaults = settings::defaults();
     let flag = |setting: &'static Setting| {
         Arg::new(setting.name)

@@ -196,16 +196,21 @@ impl SharedFlags {
 
     /// Returns the options of a prompt or a script that reads its lines from `input`.
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
-        // Only the prompt has a default directory. A script must name its own.
-        let is_prompt = matches!(input, LineSource::Standard | LineSource::Prompt);
+        // The prompt shares its default directory with the commands from the shell. A script must
+        // name its own.
+        let has_default =
+            matches!(input, LineSource::Standard | LineSource::Prompt | LineSource::Shell(_));
         let from_environment = match std::env::var_os("KVSIM_DATA_DIR") {
             Some(path) if !path.is_empty() => Some(expanded(path.into())),
             _ => None,
         };
         let has_storage_flag = self.storage.ephemeral.value || self.storage.data_dir.is_some();
-        let ignores_environment = !is_prompt && from_environment.is_some() && !has_storage_flag;
-        let default =
-            if is_prompt { Some(from_environment.unwrap_or("./kvsim-data".into())) } else { None };
+        let ignores_environment = !has_default && from_environment.is_some() && !has_storage_flag;
+        let default = if has_default {
+            Some(from_environment.unwrap_or("./kvsim-data".into()))
+        } else {
+            None
+        };
 
         SessionOptions {
             simulation: SimulationOptions {
@@ -217,6 +222,7 @@ impl SharedFlags {
             format,
             bail: self.bail.value,
             input,
+            only_reads: false,
             save: self.save.value.clone(),
             trusts_scripts: self.trust.value,
         }

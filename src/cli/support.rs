@@ -31,7 +31,9 @@ pub(super) fn move_subcommand_first(
     let mut index = 1;
     loop {
         let word = arguments.get(index)?.to_string_lossy();
-        if let Some(subcommand) = program.find_subcommand(&*word) {
+        // As at the prompt, the name may be in any case.
+        if let Some(subcommand) = program.find_subcommand(word.to_ascii_lowercase()) {
+            arguments[index] = subcommand.get_name().into();
             arguments[1..=index].rotate_right(1);
             return Some(subcommand.get_name().to_owned());
         }

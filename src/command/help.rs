@@ -7,7 +7,7 @@ use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
 
 /// The width of help: one column less than an ordinary terminal.
-const WIDTH: usize = 79;
+pub(crate) const WIDTH: usize = 79;
 /// The width of the usage column. Longer usages get their own line.
 const USAGE_WIDTH: usize = 21;
 

@@ -57,8 +57,10 @@ impl Console {
             last_key: None,
             save_prefix: String::new(),
             data_dir: options.directory.clone(),
-            has_data_input: matches!(options.input, LineSource::File(_) | LineSource::Text(_))
-                && !io::stdin().is_terminal(),
+            has_data_input: matches!(
+                options.input,
+                LineSource::File(_) | LineSource::Text(_) | LineSource::Shell(_)
+            ) && !io::stdin().is_terminal(),
             is_timing: false,
         }
     }
@@ -287,7 +289,7 @@ impl Console {
                 UsageError::NotHere {
                     command: "load -",
                     place: "this session",
-                    instead: "name a file, or pipe the data into `kvsim -c 'load -'`".to_owned(),
+                    instead: "name a file, or pipe the data into `kvsim load -`".to_owned(),
                 }
             }
             Command::Bulk(BulkCommand::Dump { path, .. })

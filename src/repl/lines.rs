@@ -25,6 +25,8 @@ pub enum LineSource {
     File(PathBuf),
     /// The text of `-c`.
     Text(String),
+    /// A single command from the shell, as in `kvsim get apple`.
+    Shell(String),
 }
 
 /// A batch of lines without line endings, as the thread that reads standard input sends it. An
@@ -59,7 +61,7 @@ impl Script {
     pub fn from_source(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
         match source {
             LineSource::File(path) => Script::open(path, is_trusted),
-            LineSource::Text(text) => Ok(Script::from_text(text)),
+            LineSource::Text(text) | LineSource::Shell(text) => Ok(Script::from_text(text)),
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 Ok(Script::from_stdin(is_trusted))
             }

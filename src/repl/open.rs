@@ -1,5 +1,6 @@
 //! Opens a session on a simulated cluster, and prints the banner.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use kvsim_core::storage::directory::LockedDir;
@@ -28,7 +29,12 @@ pub fn simulated(
     mut output: Printer,
     has_page: bool,
 ) -> Result<Repl, ReplError> {
-    let directory = options.directory.as_deref();
+    let mut directory = options.directory.as_deref();
+    if options.only_reads
+        && let Some(path) = directory.take_if(|path| is_missing_or_empty(path))
+    {
+        output.note(&format!("there is no cluster in {}", escape::path(path)));
+    }
     // Validate `--save` up front, because failing at exit would lose the recording.
     let target = options.save_target()?;
     let is_recording = has_page || target.is_some();
@@ -57,18 +63,27 @@ pub fn simulated(
 
     if options.ignores_environment {
         report.notes.push(
-            "KVSIM_DATA_DIR applies only to the prompt; pass `--data-dir` to keep this data"
+            "KVSIM_DATA_DIR does not apply to scripts; pass `--data-dir` to keep this data"
                 .to_owned(),
         );
     }
     if options.is_interactive() {
         let banner = banner(cluster, &names, &report, directory);
         output.greet(&banner, &report.notes, Some(suggestions(&names)));
-    } else {
+    } else if options.has_banner() {
         output.greet(&[opening(cluster, &report, directory)], &report.notes, None);
+    } else {
+        output.greet(&[], &report.notes, None);
     }
 
     Ok(Repl::new(Box::new(simulation), output, target, options))
+}
+
+fn is_missing_or_empty(directory: &Path) -> bool {
+    match directory.read_dir() {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
 }
 
 /// Returns a flag that a recovered cluster would silently ignore, and what the cluster has instead,

@@ -22,6 +22,8 @@ pub struct SessionOptions {
     pub bail: bool,
     /// The source of the lines.
     pub input: LineSource,
+    /// True for a command from the shell that changes no key. It creates no data directory.
+    pub only_reads: bool,
     /// `--save`: the file that the session is saved in at its end.
     pub save: Option<PathBuf>,
     /// `--trust`: scripts and lessons may use any file.
@@ -33,6 +35,11 @@ impl SessionOptions {
     pub(crate) fn is_interactive(&self) -> bool {
         matches!(self.input, LineSource::Prompt)
             || matches!(self.input, LineSource::Standard) && is_on_terminal()
+    }
+
+    /// Returns false for a command from the shell, whose output begins with its result.
+    pub(crate) fn has_banner(&self) -> bool {
+        !matches!(self.input, LineSource::Shell(_))
     }
 
     pub(crate) fn printer(&self) -> Printer {

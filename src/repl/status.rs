@@ -40,6 +40,8 @@ pub enum SessionStatus {
     WrongArguments = 2,
     /// A check could not decide whether a history is linearizable, and nothing else has failed.
     Undecided = 3,
+    /// A command from the shell has read a key that has no value.
+    MissingKey = 4,
     /// Interrupted by Ctrl-C: 128 + SIGINT.
     Interrupted = 130,
 }

@@ -33,6 +33,7 @@ mod save;
 mod scripts;
 mod second_day;
 mod settings;
+mod shell;
 mod simulate;
 mod skew;
 mod sweep;

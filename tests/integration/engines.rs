@@ -68,8 +68,18 @@ fn serves_the_prompt(engine: &str) {
     let verdict = run.last("check");
     assert_eq!(verdict["linearizable"], true);
     assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
+    takes_lists(engine);
     runs_conditional_writes(engine);
     runs_an_open_loop(engine);
+}
+
+fn takes_lists(engine: &str) {
+    let faults = "pause all; resume all; kill node2; restart all; wait failover";
+    let run = Run::new(engine, &format!("mput a 1 b 2 --ttl 1h; {faults}; ttl a; del a b; ttl b"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!(run.last("restart")["results"].as_array().unwrap().len(), 1);
+    let ttls = run.field("ttl", "ttl_us");
+    assert!(ttls[0].is_u64() && ttls[1].is_null(), "{ttls:?}");
 }
 
 /// The arrivals do not depend on the answers, so their number is known however slow the machine is.

@@ -51,6 +51,27 @@ pub fn render_with(response: &Response, style: TextStyle, base: TimeBase) -> Vec
     out.into_bytes()
 }
 
+/// Returns the result of the command `name` without any explanation, for another program to read.
+/// A missing key gives no output. Returns `None` for a command that has no such result.
+pub(crate) fn result_only(name: &str, response: &Response) -> Option<Vec<u8>> {
+    let mut out = TextWriter::new(TextStyle::default());
+    match response {
+        Response::Get { read, .. } | Response::Ttl(read) if read.value.is_none() => {}
+        Response::Get { read, .. } => out.value(read.value.as_deref()),
+        Response::Ttl(read) => out.line(&time_left(read)),
+        Response::Exists(read) => out.line(&read.value.is_some().to_string()),
+        Response::Put(put) if name == "incr" => out.value(Some(&put.value)),
+        Response::Count { keys, .. } => out.line(&keys.to_string()),
+        Response::Keys { keys, .. } => {
+            for key in keys {
+                out.raw(key);
+            }
+        }
+        _ => return None,
+    }
+    Some(out.into_bytes())
+}
+
 /// Returns the text of an error: the code and what happened, then a hint on a line of its own.
 pub(crate) fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
     let mut out = TextWriter::new(style);

@@ -526,11 +526,8 @@ fn error_is_printed_once() {
 #[test]
 fn argument_error_has_message_and_hint() {
     for (arguments, hint) in [
-        ("put a 1", "`echo 'put a 1' | kvsim`"),
-        ("--data-dir d get a", "`echo 'get a' | kvsim --data-dir d`"),
-        ("get a --data-dir d", "`echo 'get a' | kvsim --data-dir d`"),
-        ("check h.edn", "`kvsim -c 'help check'`)"),
-        ("put a", "`kvsim -c 'help put'`)"),
+        ("check h.edn", "type it at the prompt"),
+        ("put a", "usage: put KEY VALUE"),
         ("Cargo.toml", "`kvsim run Cargo.toml`"),
         ("run --demo x --data-dir d", "`--help` lists the arguments"),
         ("--node 5", "'--nodes'"),
@@ -579,13 +576,4 @@ fn only_failed_writes_say_nothing_changed() {
             "{trouble}"
         );
     }
-}
-
-#[test]
-fn hint_for_a_prompt_command_keeps_its_flags() {
-    let output = kvsim(&std::env::temp_dir())
-        .args(["get", "a", "-q", "--via", "node1"])
-        .output()
-        .expect("the program");
-    assert!(text(&output.stderr).contains("echo 'get a -q --via node1' | kvsim"), "{output:?}");
 }

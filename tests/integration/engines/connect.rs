@@ -48,6 +48,22 @@ fn keeps_its_keys(server: &Server) {
         (loaded.codes(), loaded.field("get", "value")),
         (vec!["KV-E138"], vec![json!("1"), json!("mine")])
     );
+    serves_the_shell(server);
+}
+
+fn serves_the_shell(server: &Server) {
+    let shell = |line: &str| {
+        let mut program = kvsim(server.folder.path());
+        program.args(line.split(' ')).args(["--connect", &server.url, "--timeout", PATIENT]);
+        program.assert()
+    };
+    shell("put apple red --ttl 1h").success().stderr("");
+    shell("get apple").success().stdout("red\n").stderr("");
+    assert!(text(&shell("ttl apple").success().get_output().stdout).ends_with(" s\n"));
+    shell("keys app*").success().stdout("apple\n");
+    shell("del apple new").success();
+    shell("get apple").code(4).stdout("");
+    assert!(!server.folder.path().join("kvsim-data").exists());
 }
 
 #[test]

@@ -1,0 +1,97 @@
+//! The [`Driver`] of a single command from the shell, such as `kvsim get apple`.
+//!
+//! A terminal gets the same output as the prompt. A pipe gets only the result of a read, so that
+//! `$(kvsim get apple)` is the value.
+
+use std::io;
+
+use super::driver::Driver;
+use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, signal};
+use crate::command::numbers::duration_literal;
+use crate::command::render::text;
+use crate::command::response::PutResponse;
+use crate::command::{CommandResult, Response};
+
+/// Runs the command, and returns the exit status.
+pub fn run(repl: &mut Repl, line: &str) -> Result<SessionStatus, ReplError> {
+    signal::install(&repl.console.interrupt, None);
+    let mut shell = Shell { status: SessionStatus::Done };
+    let flow = repl.run_line(line.as_bytes(), &mut shell)?;
+    Ok(if flow == Flow::Interrupted { SessionStatus::Interrupted } else { shell.status })
+}
+
+struct Shell {
+    status: SessionStatus,
+}
+
+impl Driver for Shell {
+    fn show(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
+        self.status = match result {
+            Ok(response) if !response.ok() => SessionStatus::Failed,
+            Ok(response) if misses_key(response) => SessionStatus::MissingKey,
+            Ok(_) => SessionStatus::Done,
+            Err(_) => SessionStatus::Failed,
+        };
+        let Ok(response) = result else { return output.result(name, result, None) };
+
+        let is_piped_text = output.format == OutputFormat::Text && !output.style().terminal;
+        match text::result_only(name.unwrap_or_default(), response) {
+            Some(bytes) if is_piped_text => {
+                output.write_answer(&bytes)?;
+                for note in response.notes() {
+                    output.note(note);
+                }
+            }
+            _ => output.result(name, result, None)?,
+        }
+
+        if let Some(PutResponse { ttl: Some(ttl), .. }) = first_put(response) {
+            output.note(&format!(
+                "virtual time stands still between calls, so run `advance {}` at the prompt to \
+                 let the key expire",
+                duration_literal(*ttl)
+            ));
+        }
+        Ok(())
+    }
+
+    /// Background work does not decide the exit status.
+    fn show_unrelated(
+        &mut self,
+        output: &mut Printer,
+        name: Option<&str>,
+        result: &CommandResult,
+    ) -> io::Result<()> {
+        match result {
+            Ok(response) => output.answer_as_note(response),
+            Err(error) => output.failure(name, error, None),
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a read has found no value.
+fn misses_key(response: &Response) -> bool {
+    match response {
+        Response::Get { read, .. } | Response::Exists(read) | Response::Ttl(read) => {
+            read.value.is_none()
+        }
+        Response::GetMany(reads) => {
+            reads.iter().flat_map(|key| &key.result).any(|read| read.value.is_none())
+        }
+        _ => false,
+    }
+}
+
+fn first_put(response: &Response) -> Option<&PutResponse> {
+    match response {
+        Response::Put(put) => Some(put),
+        Response::PutMany(puts) => puts.iter().flat_map(|key| &key.result).next(),
+        _ => None,
+    }
+}

@@ -1,0 +1,147 @@
+//! The commands on keys from the shell: `kvsim put apple red`, `$(kvsim get apple)`.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::{TempDir, tempdir};
+
+use crate::cli::{kvsim, parsed, text};
+
+/// Runs `kvsim` with these arguments. Returns its standard output, standard error and exit code.
+fn shell(directory: &Path, arguments: &[&str]) -> (String, String, i32) {
+    let output = kvsim(directory).args(arguments).output().expect("the program");
+    (text(&output.stdout), text(&output.stderr), output.status.code().expect("an exit code"))
+}
+
+/// Returns the standard output and the exit code of a read, which must print nothing else.
+#[track_caller]
+fn read(directory: &TempDir, line: &str) -> (String, i32) {
+    let (output, errors, code) = shell(directory.path(), &line.split(' ').collect::<Vec<_>>());
+    assert_eq!(errors, "", "{line}");
+    (output, code)
+}
+
+/// Returns a directory in which these lines have run.
+fn after(lines: &[&str]) -> TempDir {
+    let directory = tempdir().expect("a temporary directory");
+    for line in lines {
+        let (_, errors, code) = shell(directory.path(), &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, 0, "{line}: {errors}");
+    }
+    directory
+}
+
+#[test]
+fn shell_and_prompt_share_a_cluster() {
+    let directory = after(&["put apple red"]);
+    let prompt = kvsim(directory.path()).write_stdin("get apple -q; put pear green").output();
+    assert!(text(&prompt.expect("the program").stdout).starts_with("red\n"));
+    assert_eq!(read(&directory, "get pear"), ("green\n".to_owned(), 0));
+}
+
+#[test]
+fn pipe_gets_only_the_result() {
+    let directory = after(&["mput user:1 ann user:2 bob n 5", "SET a -1", "del user:2 b"]);
+    for (line, output, code) in [
+        ("get user:1", "ann\n", 0),
+        ("get a --via node3 --consistency all -q", "-1\n", 0),
+        ("get user:2", "", 4),
+        ("exists user:1", "true\n", 0),
+        ("exists user:2", "false\n", 4),
+        ("ttl n", "never expires\n", 0),
+        ("ttl b", "", 4),
+        ("keys user:*", "user:1\n", 0),
+        ("count", "3\n", 0),
+    ] {
+        assert_eq!(read(&directory, line), (output.to_owned(), code), "{line}");
+    }
+    assert_eq!(shell(directory.path(), &["incr", "n", "-7"]).0, "-2\n");
+    assert_eq!(read(&directory, "mget n b").1, 4);
+
+    let (missing, code) = read(&directory, "--format json get b");
+    assert_eq!((&parsed(&missing)["ok"], code), (&true.into(), 4));
+}
+
+#[test]
+fn arguments_are_taken_as_they_are() {
+    let directory = after(&[]);
+    for value in ["a b; del k # c", "\"it's\\n\"", "--ttl", "", "(nil)", "line\nline", "kvsim>"] {
+        assert_eq!(shell(directory.path(), &["put", "--", "k", value]).2, 0, "{value}");
+        assert_eq!(read(&directory, "get k"), (format!("{value}\n"), 0));
+    }
+    assert_eq!(shell(directory.path(), &["put", "k", "--if", "--other", "new"]).2, 1);
+    assert_eq!(shell(directory.path(), &["put", "k", "new", "--if=kvsim>"]).2, 0);
+}
+
+#[cfg(unix)]
+#[test]
+fn value_need_not_be_text() {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+
+    let directory = after(&[]);
+    let bytes = OsStr::from_bytes(b"\xff\x1b");
+    kvsim(directory.path()).arg("put").args([bytes, bytes]).assert().success();
+    kvsim(directory.path()).arg("get").arg(bytes).assert().stdout(&b"\xff\x1b\n"[..]);
+}
+
+#[test]
+fn flags_and_environment_choose_the_cluster() {
+    let directory = after(&["--data-dir d --nodes 5 put a 1"]);
+    assert_eq!(read(&directory, "get a --via node5 --data-dir d").0, "1\n");
+    kvsim(directory.path()).env("KVSIM_DATA_DIR", "d").args(["get", "a"]).assert().stdout("1\n");
+    assert!(!directory.path().join("kvsim-data").exists());
+}
+
+#[test]
+fn read_or_mistake_creates_nothing() {
+    let directory = after(&[]);
+    fs::create_dir(directory.path().join("empty")).expect("a directory");
+    for (line, code, message) in [
+        ("get a", 4, "there is no cluster in ./kvsim-data"),
+        ("get a --data-dir empty", 4, "there is no cluster in empty"),
+        ("keys --data-dir typo", 0, "there is no cluster in typo"),
+        ("gte a", 2, "`kvsim get KEY`"),
+        ("delete a", 2, "`kvsim del KEY ..`"),
+        ("kill node1", 2, "type it at the prompt"),
+        ("put name Alice Johnson", 2, "quote the value"),
+        ("put a 1 --ttl soon", 2, "not a duration"),
+    ] {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let (output, errors, status) = shell(directory.path(), &arguments);
+        assert_eq!((output.as_str(), status), ("", code), "{line}");
+        assert!(errors.contains(message), "{line}: {errors}");
+    }
+
+    let entries = |path: &Path| fs::read_dir(path).expect("a directory").count();
+    assert_eq!((entries(directory.path()), entries(&directory.path().join("empty"))), (1, 0));
+}
+
+#[test]
+fn ttl_says_that_time_stands_still() {
+    let directory = after(&[]);
+    for command in ["put", "mput"] {
+        let (_, notes, _) = shell(directory.path(), &[command, "a", "1", "--ttl", "5s"]);
+        assert!(notes.contains("stands still between calls, so run `advance 5s`"), "{notes}");
+    }
+    assert!(read(&directory, "ttl a").0.starts_with("4.9"));
+
+    kvsim(directory.path()).write_stdin("advance 5s").assert().success();
+    assert_eq!(read(&directory, "get a").1, 4);
+}
+
+#[test]
+fn remove_does_not_take_a_node_for_a_key() {
+    let directory = after(&["put node2 x"]);
+    assert_eq!(shell(directory.path(), &["remove", "node2"]).2, 1);
+    assert_eq!(read(&directory, "get node2").0, "x\n");
+}
+
+#[test]
+fn dump_can_be_piped_into_load() {
+    let directory = after(&["fill 3"]);
+    let (dump, _, _) = shell(directory.path(), &["dump", "-"]);
+    let mut load = kvsim(directory.path());
+    load.args(["load", "-", "--data-dir", "copy"]).write_stdin(dump).assert().success();
+    assert_eq!(read(&directory, "get key3 --data-dir copy").0, "value3\n");
+}
