@@ -10,6 +10,8 @@
 //!
 //! Metrics:
 //! - `ops` counts successful operations on one key. For `addnode` it counts the copies that move.
+//! - The throughput is the mean of the whole measurement. Its spread comes from [`rounds`], and
+//!   [`cpu_wait`] tells whether the machine was busy.
 //! - The hit rate covers the replicas' caches, during both the warm-up and the measurement.
 //! - A latency is the time between two responses, so it includes building the request and checking
 //!   the response. The loop is closed: a thread sends its next request only after the previous
@@ -24,10 +26,12 @@
 //! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
 //! `tests/integration/embedded/durability.rs` that counted writes reach the files.
 
+pub mod cpu_wait;
 mod dataset;
 mod embedded;
 mod flags;
 mod report;
+pub mod rounds;
 mod simulated;
 mod workers;
 
@@ -87,9 +91,9 @@ pub fn run(
             counted(settings.workloads.len() as u64, "workload")
         ));
     }
-    // This is decided before the cleanup: a directory that is left behind does not fail the
-    // benchmark.
+    // Neither a busy machine nor a directory that is left behind fails the benchmark.
     let ok = problems.is_empty();
+    problems.extend(cpu_wait::warning(rows.iter().map(|row| row.cpu_wait_share)));
     if let Some(scratch) = scratch
         && let Err(error) = scratch.close()
     {
@@ -127,7 +131,11 @@ fn measure_all<'a>(
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        rows.push(Row { settings, target, workload, measured: measured? });
+        let measured = measured?;
+
+        // The workload's store is closed, so its background threads cannot compete with the probe.
+        let cpu_wait_share = cpu_wait::measure(settings.threads_for(target, workload));
+        rows.push(Row { settings, target, workload, measured, cpu_wait_share });
     }
     Ok(rows)
 }

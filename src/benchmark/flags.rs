@@ -230,6 +230,12 @@ impl Settings {
         Ok(())
     }
 
+    /// Returns the number of threads that run a workload.
+    pub fn threads_for(&self, target: Target, workload: BenchWorkload) -> usize {
+        let is_single_threaded = target == Target::Simulated || workload == BenchWorkload::Recovery;
+        if is_single_threaded { 1 } else { self.threads }
+    }
+
     /// Returns the effective number of replicas per key.
     pub fn replicas(&self) -> usize {
         usize::from(self.cluster.replicas).min(self.cluster.nodes)
@@ -257,7 +263,9 @@ fn value_size(text: &str) -> Result<usize, String> {
 const NOTES: &str = "\
 Each workload runs on a temporary cluster, so your data is not touched. The simulated cluster is \
 the one that the prompt uses, and the library is `KeyValueStore` with real files. Times are \
-wall-clock times. Half of the operations take at most p50, and 99% take at most p99.
+wall-clock times. Half of the operations take at most p50, and 99% take at most p99. The mean \
+throughput is followed by that of the slowest and the fastest round of 100 ms. A warning says if \
+the machine was busy.
 
 See `kvsim guide speed` for the method. To measure the simulated nodes in virtual time, use \
 `kvsim sweep`.";

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::flags::{BenchWorkload, Settings, Target};
+use super::rounds::Spread;
 use super::workers::Measurement;
 use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent, significant};
@@ -14,11 +15,13 @@ pub struct Row<'a> {
     pub target: Target,
     pub workload: BenchWorkload,
     pub measured: Measurement,
+    /// The result of the [probe](super::cpu_wait) that followed the workload.
+    pub cpu_wait_share: f64,
 }
 
 impl Row<'_> {
     /// Returns the cells under [`HEADER`].
-    fn cells(&self) -> [String; 5] {
+    fn cells(&self) -> [String; 6] {
         // A single call has no percentiles.
         let is_single_call =
             matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode);
@@ -29,18 +32,24 @@ impl Row<'_> {
         let throughput = grouped(self.ops_per_second().round() as u64);
         // Rounded down, so that 100% means no miss.
         let hits = self.measured.hit_rate.map(|rate| format!("{}%", (rate * 100.0).floor()));
-        [self.label(), throughput, latency(0.50), latency(0.99), hits.unwrap_or_default()]
+        [
+            self.workload.name().to_owned(),
+            throughput,
+            self.throughput_detail(),
+            latency(0.50),
+            latency(0.99),
+            hits.unwrap_or_default(),
+        ]
     }
 
-    /// Returns the workload's name, and its unit if that is not a single request.
-    fn label(&self) -> String {
-        let workload = self.workload.name();
+    /// Returns the spread of the throughput. A single call has none, so it gives its unit instead.
+    fn throughput_detail(&self) -> String {
         match self.workload {
             BenchWorkload::Addnode if let Some(share) = self.measured.moved_share => {
-                format!("{workload} ({} of copies)", percent(share))
+                format!("({} of copies)", percent(share))
             }
-            BenchWorkload::Recovery => format!("{workload} (WAL records)"),
-            _ => workload.to_owned(),
+            BenchWorkload::Recovery => "(WAL records)".to_owned(),
+            _ => Spread::cell(self.spread(), self.measured.ops),
         }
     }
 
@@ -57,12 +66,12 @@ impl Row<'_> {
 
     /// Returns the fields of a JSON result, which are also the columns of the CSV.
     fn fields(&self) -> Map<String, Value> {
-        let Row { settings, target, workload, ref measured } = *self;
-        let is_single_threaded = target == Target::Simulated || workload == BenchWorkload::Recovery;
+        let Row { settings, target, workload, ref measured, cpu_wait_share } = *self;
+        let spread = self.spread();
         let fields = json!({
             "name": workload.name(),
             "engine": if target == Target::Simulated { "sim" } else { "inline" },
-            "threads": if is_single_threaded { 1 } else { settings.threads },
+            "threads": settings.threads_for(target, workload),
             // Each thread waits for its response.
             "in_flight": 1,
             "ops": measured.ops,
@@ -78,6 +87,9 @@ impl Row<'_> {
             "p999_us": self.latency_us(0.999),
             "hit_rate": measured.hit_rate,
             "moved_share": measured.moved_share,
+            "min_ops_per_sec": spread.map(|spread| spread.min),
+            "max_ops_per_sec": spread.map(|spread| spread.max),
+            "cpu_wait_share": cpu_wait_share,
         });
         let Value::Object(fields) = fields else { unreachable!("the literal is an object") };
         fields
@@ -86,6 +98,10 @@ impl Row<'_> {
     /// Returns the latency of a call at `quantile`, in microseconds.
     fn latency_us(&self, quantile: f64) -> f64 {
         self.measured.calls.value_at_quantile(quantile) as f64 / 1e3
+    }
+
+    fn spread(&self) -> Option<Spread> {
+        self.measured.rounds.spread(self.measured.ops, self.measured.elapsed)
     }
 
     fn ops_per_second(&self) -> f64 {
@@ -145,6 +161,7 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
         target: Target::Library,
         workload: BenchWorkload::Write,
         measured: Measurement::default(),
+        cpu_wait_share: 0.0,
     };
     let header: Vec<String> = empty.fields().into_iter().map(|(name, _)| name).collect();
 
@@ -166,7 +183,7 @@ fn csv_cell(value: &Value) -> String {
     }
 }
 
-const HEADER: [&str; 5] = ["workload", "ops/s", "p50 µs", "p99 µs", "cache hits"];
+const HEADER: [&str; 6] = ["workload", "ops/s", Spread::HEADING, "p50 µs", "p99 µs", "cache hits"];
 /// The narrowest terminal still shows the workload and its throughput.
 const MIN_COLUMNS: usize = 2;
 /// Only the workload is aligned left.

@@ -4,6 +4,7 @@
 //! [`Worker`] performs one operation after another on its own thread.
 
 use std::panic::resume_unwind;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -13,6 +14,7 @@ use hdrhistogram::Histogram;
 use kvsim_core::types::rng::Rng;
 
 use super::WorkloadRun;
+use super::rounds::RoundCounts;
 
 /// The requests of one thread.
 pub trait Worker: Send {
@@ -81,6 +83,8 @@ pub struct Measurement {
     pub elapsed: Duration,
     /// The duration of each successful call, in nanoseconds.
     pub calls: Histogram<u64>,
+    /// Empty if the workload is a single call.
+    pub rounds: RoundCounts,
     pub failures: Failures,
     /// The cache hit rate, from 0 to 1, if the workload has gets.
     pub hit_rate: Option<f64>,
@@ -134,6 +138,7 @@ impl Default for Measurement {
             ops: 0,
             elapsed: Duration::ZERO,
             calls,
+            rounds: RoundCounts::default(),
             failures: Failures::default(),
             hit_rate: None,
             moved_share: None,
@@ -169,6 +174,7 @@ fn run_threads<W: Worker>(
     run.begin_phase(phase);
     let threads = workers.len() as u64;
     let begin = now();
+    let first_begin = &OnceLock::new();
     let done = &AtomicU64::new(0);
     // Nothing is sent: the channel closes when the last thread ends.
     let (running, all_ended) = mpsc::channel::<()>();
@@ -181,7 +187,7 @@ fn run_threads<W: Worker>(
             handles.push(scope.spawn(move || {
                 // The sender is dropped when the thread exits or panics.
                 let _running = running;
-                run_thread(worker, thread_length, done, run)
+                run_thread(worker, thread_length, first_begin, done, run)
             }));
         }
 
@@ -218,6 +224,7 @@ fn combine(parts: Vec<ThreadResult>) -> Measurement {
     let mut sum = Measurement { elapsed, ..Default::default() };
     for ThreadResult { measured, .. } in parts {
         sum.ops += measured.ops;
+        sum.rounds.merge(&measured.rounds);
         sum.failures.merge(measured.failures);
         // Adding cannot fail, because all histograms have the same bounds.
         let _ = sum.calls.add(measured.calls);
@@ -225,16 +232,19 @@ fn combine(parts: Vec<ThreadResult>) -> Measurement {
     sum
 }
 
-/// Calls a worker for `length`, and counts the operations in `done`.
+/// Calls a worker for `length`, and counts the operations in `done`. The rounds of all threads
+/// start at `first_begin`, which the first thread sets.
 fn run_thread<W: Worker>(
     worker: &mut W,
     length: RunLength,
+    first_begin: &OnceLock<Instant>,
     done: &AtomicU64,
     run: &WorkloadRun,
 ) -> ThreadResult {
     let mut measured = Measurement::default();
     let mut calls = 0;
     let begin = now();
+    let first_begin = *first_begin.get_or_init(|| begin);
     let mut previous_end = begin;
 
     while length.next_batch(1, calls, previous_end - begin).is_some() {
@@ -246,7 +256,10 @@ fn run_thread<W: Worker>(
         // Read the clock only once per call, because its overhead would skew cached reads.
         let end = now();
         match outcome {
-            Ok(()) => measured.record(1, end - previous_end),
+            Ok(()) => {
+                measured.record(1, end - previous_end);
+                measured.rounds.record(end - first_begin);
+            }
             Err(failure) => measured.failures.add(|| failure),
         }
         calls += 1;

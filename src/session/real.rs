@@ -22,6 +22,8 @@ use super::progress::{Progress, Report};
 use super::roles::Roles;
 use super::save::SaveTarget;
 use super::{Session, verdict};
+use crate::benchmark::cpu_wait;
+use crate::benchmark::rounds::ROUND;
 use crate::command::grammar::{
     BulkCommand, OperatorCommand, SessionCommand, SimulatorCommand, Spec,
 };
@@ -275,6 +277,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> CommandResult {
     let workloads = WORKLOADS.map(|(_, reads)| ClientsOptions {
         reads,
         duration,
+        every: Some(ROUND.into()),
         ..ClientsOptions::new(Load::Clients(BENCHMARK_CLIENTS))
     });
     let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
@@ -287,7 +290,10 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> CommandResult {
     {
         return Err(Hints::PROMPT.diagnose(&frequent.cause).context("no request succeeded").into());
     }
-    Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &WORKLOADS.map(|(name, _)| name), &reports))
+
+    let cpu_wait_share = cpu_wait::measure(BENCHMARK_CLIENTS);
+    let names = WORKLOADS.map(|(name, _)| name);
+    Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &names, &reports, cpu_wait_share))
 }
 
 /// The workloads of a benchmark, each with its share of reads. The writes come first, so that the

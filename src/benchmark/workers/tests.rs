@@ -50,6 +50,7 @@ fn operations_are_split_across_workers() {
 fn failed_calls_are_counted_separately() {
     let measured = measured(&mut counters(10), 300, false);
     assert_eq!((measured.ops, measured.calls.len()), (270, 270));
+    assert_eq!(measured.rounds.0.iter().sum::<u64>(), 270);
     assert_eq!(
         (measured.failures.count, measured.failures.first),
         (30, Some("call 10".to_owned()))

@@ -792,7 +792,8 @@ pub static SPECS: &[Spec] = &[
         .summary(
             "Measures write, read and mixed workloads on a separate cluster with this session's \
              settings, for one second or OPS operations each. On a real engine it measures that \
-             cluster, using temporary keys.",
+             cluster, using temporary keys. Min and max are the slowest and the fastest round of \
+             100 ms.",
         )
         .example("benchmark 2000")
         .build(|args| {

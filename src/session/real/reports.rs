@@ -1,9 +1,13 @@
 //! Output for sessions on real engines: the banner, benchmark results, and the engine comparison.
 
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
+use kvsim_sim::api::{
+    Backend, ClientsReport, FrequentError, LoadInterval, OperationKind, OperationMetrics,
+};
 use kvsim_sim::history::Verdict;
 
+use crate::benchmark::cpu_wait;
+use crate::benchmark::rounds::{RoundCounts, Spread};
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{counted, plural, timespan};
 use crate::command::render::frequent_error;
@@ -53,6 +57,7 @@ pub fn benchmark(
     clients: usize,
     workloads: &[&str],
     reports: &[ClientsReport],
+    cpu_wait_share: f64,
 ) -> Response {
     let mut rows = Vec::new();
     for (workload, report) in workloads.iter().zip(reports) {
@@ -65,10 +70,15 @@ pub fn benchmark(
 
             let micros = report.took.as_micros().max(1);
             let per_second = ok.saturating_mul(Duration::SECOND.as_micros()) / micros;
+            let spread = round_counts(&report.intervals, kind).spread(ok, report.took.into());
+            let min = spread.map(|spread| spread.min);
+            let max = spread.map(|spread| spread.max);
             rows.push(vec![
                 Figure::words("workload", "workload", workload),
                 Figure::words("operation", "op", kind.name()),
                 Figure::count("per_second", "ops/s", per_second),
+                Figure::new("min_per_second", Spread::HEADING, min, Spread::cell(spread, ok)),
+                Figure::new("max_per_second", "", max, ""),
                 Figure::new("p50_us", "p50", p50.as_micros(), timespan(p50)),
                 Figure::new("p99_us", "p99", p99.as_micros(), timespan(p99)),
                 Figure::count("errors", "errors", errors),
@@ -93,12 +103,23 @@ pub fn benchmark(
                 .to_owned(),
         );
     }
+    remarks.extend(cpu_wait::warning([cpu_wait_share]));
     let mut findings = with_table(headline, rows, remarks);
+    findings.fields.push(("cpu_wait_share", cpu_wait_share.into()));
     if let Some((run, frequent)) = most_frequent_error(reports) {
         findings.remarks.insert(0, format!("{}: {}", workloads[run], frequent_error(frequent)));
         findings.fields.push(("frequent_error", serde_json::json!(frequent)));
     }
     Response::Findings(Box::new(findings))
+}
+
+/// Returns the successes of one `kind` in each round. A benchmark sends only gets and puts.
+fn round_counts(rounds: &[LoadInterval], kind: OperationKind) -> RoundCounts {
+    let count = |round: &LoadInterval| match kind {
+        OperationKind::Get => round.successful_reads,
+        _ => round.successes - round.successful_reads,
+    };
+    RoundCounts(rounds.iter().map(count).collect())
 }
 
 /// Returns the error that occurred most often within one run, with that run's index.

@@ -391,7 +391,7 @@ impl Workload {
             _ => &mut self.reads,
         };
         stats.ended(status, if is_ok { Some(took) } else { None });
-        self.timeline.on_end(status, took);
+        self.timeline.on_end(status, took, request.is_write);
     }
 
     /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the

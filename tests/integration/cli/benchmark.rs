@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 const NAMES: &str = "write read mixed addnode write read mixed recovery";
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,\
-                      write_quorum,sync,ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
+                      write_quorum,sync,ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share,\
+                      min_ops_per_sec,max_ops_per_sec,cpu_wait_share";
 
 /// A small run with its scratch directory in `folder`.
 fn small(folder: &Path, arguments: &str) -> Output {
@@ -82,12 +83,35 @@ fn json_has_all_workloads_and_fields() {
         assert!(0.0 < p50, "{row}");
         assert!(p50 <= p99, "{row}");
         assert!(p99 <= p999, "{row}");
+        assert!((0.0..=1.0).contains(&figure(&row["cpu_wait_share"])), "{row}");
     }
 
     let notes = text(&output.stderr);
     assert!(notes.contains("of 5 nodes"), "configuration goes beside the results");
     assert!(notes.contains(", 3 replicas"), "configuration goes beside the results");
     assert_left_nothing(folder.path());
+}
+
+/// A second has ten rounds on any machine, and the mean of all rounds lies within their range.
+#[test]
+#[ignore = "slow"]
+fn timed_runs_have_a_spread() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = "--engine kvsim --nodes 1 --replicas 1 --timeout 60s";
+    for (arguments, list, mean, rows) in
+        [("mixed --keys 100", "results", "ops_per_sec", 2), (engine, "rows", "per_second", 4)]
+    {
+        let output = benchmark(folder.path(), &format!("{arguments} --format json"));
+        let objects = crate::cli::objects(&output.stdout);
+        let results = objects.iter().find_map(|object| object[list].as_array()).unwrap();
+        assert_eq!(results.len(), rows, "{output:?}");
+        for row in results {
+            let [min, mean, max] =
+                ["min_", "", "max_"].map(|prefix| figure(&row[format!("{prefix}{mean}")]));
+            // The numbers are rounded.
+            assert!((min - 1.0..=max + 1.0).contains(&mean), "{row}");
+        }
+    }
 }
 
 fn figure(value: &Value) -> f64 {
@@ -108,7 +132,7 @@ fn csv_has_header_and_row_per_result() {
         "read,inline,1,1,2000,500,100,3,1,3,interval".split(',').collect::<Vec<_>>()
     );
     assert_eq!(lines[2][0], "write", "in the order they were asked for");
-    assert_eq!((lines.len(), lines[2].len()), (5, 17));
+    assert_eq!((lines.len(), lines[2].len()), (5, 20));
     assert!(
         lines[1][11..16]
             .iter()
@@ -137,7 +161,8 @@ fn text_shows_table_and_settings() {
     }
 
     assert!(!page.contains('\x1b'), "no colour and no bar in a pipe");
-    assert_eq!(text(&output.stderr), "", "no progress without a terminal");
+    let notes = text(&output.stderr);
+    assert!(notes.lines().all(is_busy_warning), "no progress without a terminal: {notes}");
     assert_left_nothing(folder.path());
 }
 
@@ -145,7 +170,12 @@ fn text_shows_table_and_settings() {
 fn workloads(page: &str) -> Vec<&str> {
     let tables = page.split("\n\n").filter_map(|paragraph| paragraph.split_once("cache hits\n"));
     let rows = tables.flat_map(|(_, rows)| rows.lines());
-    rows.filter_map(|row| row.split(' ').next()).collect()
+    rows.filter(|row| !is_busy_warning(row)).filter_map(|row| row.split(' ').next()).collect()
+}
+
+/// Any run may print this warning, because other tests keep the machine busy.
+fn is_busy_warning(line: &str) -> bool {
+    line.starts_with("warning: the machine was busy")
 }
 
 #[test]

@@ -328,6 +328,9 @@ pub struct LoadInterval {
     pub attempts: u64,
     /// The requests that succeeded.
     pub successes: u64,
+    /// The number of `successes` that were reads.
+    #[serde(skip)]
+    pub successful_reads: u64,
     /// The requests that ended with an error: the failed and the indeterminate ones.
     pub failures: u64,
     /// The median latency of the successes, if there were any.

@@ -85,9 +85,12 @@ impl Timeline {
     }
 
     /// Counts the end of a request. Only the latency of a success is kept.
-    pub fn on_end(&mut self, status: OpStatus, latency: Duration) {
+    pub fn on_end(&mut self, status: OpStatus, latency: Duration, is_write: bool) {
         if status == OpStatus::Ok {
             self.current.successes += 1;
+            if !is_write {
+                self.current.successful_reads += 1;
+            }
             self.successes.ended(status, Some(latency));
         } else {
             self.current.failures += 1;
@@ -158,6 +161,7 @@ impl Timeline {
             total.offered += interval.offered;
             total.attempts += interval.attempts;
             total.successes += interval.successes;
+            total.successful_reads += interval.successful_reads;
             total.failures += interval.failures;
         }
         with_latencies(total, &OpStats::sum([&self.earlier_successes, &self.successes]))
