@@ -397,10 +397,10 @@ pub static SPECS: &[Spec] = &[
             VERBOSE,
         ])
         .summary(
-            "Draws the hash ring as a circle, and shows how a key finds its replicas by going \
-             clockwise. Each o is a virtual node, and * is the key. Their order is exact, but \
-             their positions are approximate. A ring with more than 16 virtual nodes has no labels \
-             for them. Without KEY, it uses the key that you last read or wrote.",
+            "Draws the hash ring as a circle. Each mark shows the node that owns that point, even \
+             if it is down, and a short arc may have no mark. A line magnifies the stretch from \
+             the key (*) to its last replica, with a mark for each virtual node. Without KEY, it \
+             uses the key that you last read or wrote.",
         )
         .example("ring apple")
         .build(|args| {

@@ -1,21 +1,31 @@
 //! `ring` and `where`: the hash ring as a circle, and the walk from a key to its replicas.
 
 mod circle;
+mod legend;
+mod stretch;
 
 use std::collections::BTreeSet;
+use std::mem;
 
-use anstyle::{AnsiColor, Style};
+use anstyle::Style;
 use console::measure_text_width;
 use kvsim_core::types::Key;
 use kvsim_core::types::prose::list;
 use kvsim_sim::api::{OwnerReport, Placement, RingReport};
 
-use self::circle::{Mark, Row};
+use self::circle::MARKS;
+use self::legend::{Legend, natural_order};
+use self::stretch::Step;
 use super::TextWriter;
 use super::writer::TEXT_WIDTH;
 use crate::command::escape;
 use crate::command::numbers::{counted, percent};
-use crate::command::wrap::{clipped, widest};
+use crate::command::wrap::clipped;
+
+/// A piece of text with its style.
+type Span = (Style, String);
+/// A line of a picture.
+type Row = Vec<Span>;
 
 /// Names the replicas of a key: `apple belongs on node1, node4 and node2.`
 pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
@@ -55,140 +65,57 @@ pub(super) fn ring(
     }
 }
 
-/// Draws the circle, and for a `key` the walk to its replicas:
-///
-/// ```text
-/// 4 nodes with 2 virtual nodes each, and 3 replicas per key
-///               · · > · ·
-///           ·               ·
-///         ·                   ·
-///        ·                     o node3     Clockwise from apple:
-///       ·                       ·            node1  primary
-/// node3 o                       ·            node1  skipped (same node)
-/// node2 o                       o node2      node4  replica
-///  node4 o                     o node4       node2  replica
-///         ·                   * apple
-///           ·               ·
-///         node1 o · < · o node1
-/// Shares of the ring: node1 16.7%, node2 10.3%, node3 46.7%, node4 26.3%
-/// ```
+/// Draws the [circle], the [stretch] from a `key` to its replicas, and the [legend].
 fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     out.lead(&summary(ring));
 
-    let width = out.style.width.min(TEXT_WIDTH);
-    let mut rows = draw_circle(ring, key, width);
-    let walk = match key {
-        Some(key) => walk_rows(ring, key, width),
-        None => Vec::new(),
-    };
-
-    // The list goes beside the circle if there is room, or else below it.
-    let circle_width = rows.iter().map(row_width).max().unwrap_or(0) + GAP;
-    let list_width = walk.iter().map(row_width).max().unwrap_or(0);
-    if circle_width + list_width <= width && walk.len() <= rows.len() {
-        let top = (rows.len() - walk.len()) / 2;
-        for (row, entry) in rows[top..].iter_mut().zip(walk) {
-            row.push((Style::new(), " ".repeat(circle_width - row_width(row))));
-            row.extend(entry);
-        }
-    } else {
-        rows.extend(walk);
+    let owners = circle::points(key).map(|point| owner_at(ring, point));
+    let steps = key.map_or(Vec::new(), |key| stretch::walk(ring, key));
+    // Of more nodes than the circle has marks, the legend lists only those on the circle.
+    let mut listed: Vec<&OwnerReport> = ring.owners.iter().collect();
+    if listed.len() > MARKS {
+        listed.retain(|owner| owners.contains(&Some(&owner.id)));
     }
+    listed.sort_by_key(|owner| natural_order(&owner.id));
+    let names = listed.iter().map(|owner| owner.id.as_str());
+    let legend = Legend::new(names.chain(steps.iter().filter_map(Step::node)).collect());
+
+    let width = out.style.width.min(TEXT_WIDTH);
+    let marks = owners.map(|owner| owner.map(|name| legend.mark(name)).unwrap_or_default());
+    let mut rows = circle::draw(marks, key);
+    if let Some(key) = key {
+        if width >= STRETCH_COLUMN + MIN_STRETCH_WIDTH {
+            let stretch = stretch::draw(ring, key, &steps, &legend, width - STRETCH_COLUMN);
+            put_beside(&mut rows, stretch);
+        } else {
+            rows.extend(stretch::draw(ring, key, &steps, &legend, width));
+        }
+    }
+    rows.extend(shares(&listed, &legend, width));
     for row in rows {
         out.spans(row);
     }
 
-    out.dim(&shares(ring));
+    if listed.len() < ring.owners.len() {
+        out.dim(&unlisted(ring, listed.len()));
+    }
 }
 
-/// Draws the key, and every virtual node if there are few.
-fn draw_circle(ring: &RingReport, key: Option<&Key>, width: usize) -> Vec<Row> {
-    let label_width = circle::label_width(width).min(MAX_LABEL);
-    let mut marks = Vec::new();
-    // The key must precede a token with the same hash, because that token owns it.
-    if let Some(key) = key {
-        let label = clipped(&escape::word(key.bytes()), label_width);
-        marks.push(Mark { hash: key.token().0, symbol: '*', label, style: Style::new().bold() });
-    }
-
-    if ring.tokens.len() > MAX_TOKENS {
-        let count = counted(ring.tokens.len() as u64, "virtual node");
-        // Draw the whole outline as unlabelled virtual nodes.
-        let outline = 'o';
-        let caption = [count.as_str(), "are too many", "to label"];
-        return circle::draw(marks, outline, &caption);
-    }
-    for token in &ring.tokens {
-        // The first replica of a token is the node that the token belongs to.
-        let Some(node_name) = token.replicas.first() else { continue };
-        let label = clipped(node_name, label_width);
-        marks.push(Mark { hash: token.token, symbol: 'o', label, style: colour(ring, node_name) });
-    }
-    let outline = '·';
-    circle::draw(marks, outline, &[])
+/// Returns the name of the node that owns a point, unless the ring is empty.
+fn owner_at(ring: &RingReport, point: u64) -> Option<&str> {
+    let next = ring.tokens.partition_point(|token| token.token < point);
+    let token = ring.tokens.get(next).or(ring.tokens.first())?;
+    token.replicas.first().map(String::as_str)
 }
 
-/// Lists the virtual nodes from a key to its last replica, each with its role.
-fn walk_rows(ring: &RingReport, key: &Key, width: usize) -> Vec<Row> {
-    let steps = walk(ring, key);
-    // A row has two spaces before the name, and two before the role.
-    let role_width = widest(steps.iter().map(|step| &step.role));
-    let max_name_width = width.saturating_sub(role_width + 4);
-    let names: Vec<String> =
-        steps.iter().map(|step| clipped(&with_zone(ring, step.name), max_name_width)).collect();
-    let name_width = widest(&names);
-
-    let key = clipped(&escape::word(key.bytes()), MAX_LABEL);
-    let mut rows = vec![vec![(Style::new(), format!("Clockwise from {key}:"))]];
-    for (step, name) in steps.into_iter().zip(names) {
-        let (name_style, role_style) = if step.is_replica {
-            (colour(ring, step.name), Style::new())
-        } else {
-            (Style::new().dimmed(), Style::new().dimmed())
-        };
-        rows.push(vec![(name_style, format!("  {name:name_width$}  ")), (role_style, step.role)]);
+/// Adds the rows of the `stretch` to the right of those of the `circle`, centred.
+fn put_beside(circle: &mut Vec<Row>, stretch: Vec<Row>) {
+    circle.resize(circle.len().max(stretch.len()), Row::new());
+    let top = (circle.len() - stretch.len()) / 2;
+    for (row, beside) in circle[top..].iter_mut().zip(stretch) {
+        row.push((Style::new(), " ".repeat(STRETCH_COLUMN - row_width(row))));
+        row.extend(beside);
     }
-    rows
-}
-
-/// A virtual node on the way from a key to its last replica.
-struct Step<'a> {
-    name: &'a str,
-    role: String,
-    is_replica: bool,
-}
-
-/// Walks clockwise from a key until it has met all replicas. Virtual nodes that are skipped in a
-/// row share one step.
-fn walk<'a>(ring: &'a RingReport, key: &Key) -> Vec<Step<'a>> {
-    let replicas = ring.replicas(key);
-    let clockwise = ring.tokens.iter().cycle().skip(ring.owner_index(key));
-    let mut steps: Vec<Step> = Vec::new();
-    let mut found = 0;
-    let mut skipped = 0;
-
-    // With zones, a node that is skipped on the first lap may be chosen on the second.
-    for token in clockwise.take(2 * ring.tokens.len()) {
-        let Some(next_replica) = replicas.get(found) else { break };
-        let Some(name) = token.replicas.first() else { break };
-        if name == next_replica {
-            let role = if found == 0 { "primary" } else { "replica" };
-            steps.push(Step { name, role: role.to_owned(), is_replica: true });
-            found += 1;
-            skipped = 0;
-            continue;
-        }
-
-        // The first skip after a replica gets a step, and further skips are counted in its role.
-        skipped += 1;
-        if skipped == 1 {
-            let reason = if replicas[..found].contains(name) { "node" } else { "zone" };
-            steps.push(Step { name, role: format!("skipped (same {reason})"), is_replica: false });
-        } else if let Some(last) = steps.last_mut() {
-            last.role = format!("and {} more skipped", skipped - 1);
-        }
-    }
-    steps
 }
 
 /// Returns a line such as `5 nodes with 128 virtual nodes each, and 3 replicas per key`.
@@ -209,48 +136,51 @@ fn summary(ring: &RingReport) -> String {
     format!("{nodes} with {vnodes}, and {} per key", counted(replicas as u64, "replica"))
 }
 
-/// Says how much of the ring each node owns. Of many nodes, it names only the extremes.
-fn shares(ring: &RingReport) -> String {
-    let share = |owner: &OwnerReport| format!("{} {}", owner.id, percent(owner.primary));
-    let mut owners: Vec<&OwnerReport> = ring.owners.iter().collect();
-    if owners.len() <= MAX_SHARES {
-        let shares: Vec<String> = owners.into_iter().map(share).collect();
-        return format!("Shares of the ring: {}", shares.join(", "));
-    }
+/// Lists the mark, the name and the share of each node: `1=node1 22.5%`.
+fn shares(owners: &[&OwnerReport], legend: &Legend, width: usize) -> Vec<Row> {
+    let dim = Style::new().dimmed();
+    let mut rows = Vec::new();
+    let mut row = vec![(dim, "Shares of the ring:".to_owned())];
+    for (index, owner) in owners.iter().enumerate() {
+        let (style, symbol) = legend.mark(&owner.id);
+        let comma = if index + 1 < owners.len() { "," } else { "" };
+        let share = format!(" {}{comma}", percent(owner.primary));
+        let name = clipped(&format!("{symbol}={}", owner.id), width.saturating_sub(share.len()));
+        let entry = vec![(style, name), (dim, share)];
 
-    owners.sort_by(|one, other| one.primary.total_cmp(&other.primary));
-    let (smallest, largest) = (owners[0], owners[owners.len() - 1]);
-    format!("Shares of the ring: from {} to {}", share(smallest), share(largest))
+        if row_width(&row) + 1 + row_width(&entry) <= width {
+            row.push((Style::new(), " ".to_owned()));
+        } else {
+            rows.push(mem::take(&mut row));
+        }
+        row.extend(entry);
+    }
+    rows.push(row);
+    rows
 }
 
-/// Returns `node1`, or `node1 (a)` if there are zones.
-fn with_zone(ring: &RingReport, name: &str) -> String {
-    let owner = ring.owners.iter().find(|owner| owner.id == name);
-    match owner.and_then(|owner| owner.zone.as_ref()) {
-        Some(zone) => format!("{name} ({zone})"),
-        None => name.to_owned(),
-    }
+/// Counts the nodes that are not listed, and gives the range of all shares.
+fn unlisted(ring: &RingReport, listed_count: usize) -> String {
+    let shares = ring.owners.iter().map(|owner| owner.primary);
+    let smallest = percent(shares.clone().fold(1.0, f64::min));
+    let largest = percent(shares.fold(0.0, f64::max));
+    let nodes = counted((ring.owners.len() - listed_count) as u64, "node");
+    format!("Not on the circle: {nodes}. Shares range from {smallest} to {largest}.")
 }
 
-fn colour(ring: &RingReport, name: &str) -> Style {
-    let index = ring.owners.iter().take_while(|owner| owner.id != name).count();
-    COLOURS[index % COLOURS.len()].on_default()
+/// Returns a key as it would be typed, in at most `width` columns.
+fn key_label(key: &Key, width: usize) -> String {
+    clipped(&escape::word(key.bytes()), width)
 }
 
 fn row_width(row: &Row) -> usize {
     row.iter().map(|(_, text)| measure_text_width(text)).sum()
 }
 
-const COLOURS: [AnsiColor; 5] =
-    [AnsiColor::Cyan, AnsiColor::Yellow, AnsiColor::Green, AnsiColor::Magenta, AnsiColor::Blue];
-/// The most virtual nodes to label. More would be pushed too far from their true positions.
-pub(super) const MAX_TOKENS: usize = 16;
-/// The most nodes whose shares are listed. More would not fit on two lines.
-const MAX_SHARES: usize = 8;
-/// The most columns of a name on the circle.
-const MAX_LABEL: usize = 12;
-/// The columns between the circle and the list.
-const GAP: usize = 4;
+/// The column at which the stretch begins if it is beside the circle.
+const STRETCH_COLUMN: usize = circle::WIDTH + 3;
+/// With fewer columns beside the circle, the stretch goes below it.
+const MIN_STRETCH_WIDTH: usize = 44;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,6 @@ use kvsim_core::types::Duration;
 use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{AdminResult, DiskFault, Fault, Preset, WriteReport, is_client_key};
 
-use super::ring::MAX_TOKENS;
 use crate::command::numbers::duration_literal;
 use crate::command::response::{NodeResult, PutResponse, Response};
 
@@ -44,9 +43,9 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
         Response::Show(stats) if stats.keys == 0 && !stats.nodes.is_empty() => {
             Some(Tip::new("fill", "`fill 1000` writes a thousand keys"))
         }
-        Response::Ring { ring, tokens: false, .. } if ring.tokens.len() > MAX_TOKENS => Some(
-            Tip::new("ring", "to see every virtual node, start `kvsim --ephemeral --vnodes 2`"),
-        ),
+        Response::Ring { ring, tokens: false, .. } if !ring.tokens.is_empty() => {
+            Some(Tip::new("ring", "each mark shows the node that owns that point of the ring"))
+        }
         Response::Killed { node, .. } => {
             let text = format!(
                 "`advance 10s` lets the others notice, and `restart {node}` brings it back"

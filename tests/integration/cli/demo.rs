@@ -39,15 +39,26 @@ fn chapters(seed: &str) -> Vec<String> {
     all.split("\n--- ").skip(1).map(str::to_owned).collect()
 }
 
+/// Counts the words of `text`. The marks and the lines of a drawn ring are no words.
+fn word_count(text: &str) -> usize {
+    let mut count = 0;
+    let mut is_in_circle = false;
+    for line in text.lines() {
+        is_in_circle &= !line.starts_with("Shares of the ring");
+        let is_drawn = |word: &str| word.len() == 1 || word.contains(['─', '│', '┘']);
+        count += line.split_whitespace().filter(|word| !(is_in_circle && is_drawn(word))).count();
+        is_in_circle |= line.ends_with("replicas per key");
+    }
+    count
+}
+
 /// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is
 /// limited to 8 chapters and 1,150 words.
 #[test]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 8);
-    // The points of a drawn ring are no words.
-    let is_word = |word: &&str| !["·", "o"].contains(word);
-    assert!(chapters.concat().split_whitespace().filter(is_word).count() <= 1_150);
+    assert!(word_count(&chapters.concat()) <= 1_150);
     for chapter in chapters {
         assert!(chapter.trim_end().lines().count() <= 22, "{chapter}");
         assert!(chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
@@ -62,8 +73,8 @@ fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
         let claims: [&[&str]; 8] = [
-            &["* apple", "o node1", "node1  primary", "node3 46.7%"],
-            &["512 virtual nodes", "node2  primary", "node3 20.7%"],
+            &["apple * 1", "1=node1", "node1  primary", "node3 46.7%"],
+            &["128 virtual nodes each", "node2  primary", "node3 20.7%"],
             &["node2 (cache miss)", "node2 (cache hit)", "1 eviction", "2  peach = pink"],
             &["  put apple = yellow", "\nyellow\nRead from node2 (cache miss) in "],
             &["(node2 is down)", "\nyellow\nThis read is stale", "\ngreen\n", "Repaired node2"],

@@ -1,132 +1,125 @@
-//! A circle of text with labelled marks. Hash 0 is at the top, and hashes grow clockwise.
+//! A circle of marks, each of which shows the owner of one point of the ring. Hash 0 is at the top,
+//! and hashes grow clockwise.
 //!
 //! ```text
-//!               · · > · ·
-//!           ·               ·
-//!         ·                   ·
-//!        ·                     o node3
-//!       ·                       ·
-//! node3 o                       ·
-//! node2 o                       o node2
-//!  node4 o                     o node4
-//!         ·                   * apple
-//!           ·               ·
-//!         node1 o · < · o node1
+//!         3 3 3 3 3 ─>
+//!     3 3           3 3
+//!   3                   3
+//!  3                     3
+//! 3                       1
+//! 3                       1
+//! 2                       1
+//!  4             apple * 1
+//!   4                   1
+//!     4 4           1 1
+//!      <─ 4 4 4 4 4
 //! ```
 //!
-//! Each row has one slot on its right and one on its left, so labels never overlap. A mark takes
-//! the slot nearest to its hash, or a neighbouring one. Its position is therefore approximate, but
-//! the order of the marks is exact.
+//! The points are evenly spaced, so an arc that lies between two of them is not drawn.
 
 use anstyle::Style;
 use console::measure_text_width;
+use kvsim_core::types::Key;
 
-/// A line of text, in pieces that each have a style.
-pub(super) type Row = Vec<(Style, String)>;
+use super::{Row, Span, key_label};
 
-/// A labelled point on the circle.
-pub(super) struct Mark {
-    pub hash: u64,
-    pub symbol: char,
-    pub label: String,
-    pub style: Style,
+/// Returns the hashes that the marks stand for, clockwise from the top.
+pub(super) fn points(key: Option<&Key>) -> [u64; MARKS] {
+    let mut points = std::array::from_fn(|mark| mark as u64 * SPACING);
+    // Otherwise the mark beside the key could show another node than its primary.
+    if let Some(key) = key {
+        points[nearest_mark(key)] = key.token().0;
+    }
+    points
 }
 
-/// Returns the longest label that fits on each side of the circle in `width` columns.
-pub(super) fn label_width(width: usize) -> usize {
-    (width.saturating_sub(DIAMETER) / 2).saturating_sub(1).max(1)
-}
-
-/// Draws a circle of `dot`s with at most [`SLOTS`] marks, and a `caption` in its centre.
-pub(super) fn draw(marks: Vec<Mark>, dot: char, caption: &[&str]) -> Vec<Row> {
-    let slots = place(marks);
-    // The slots run down the right side, and then up the left side.
-    let (right, left) = slots.split_at(ROWS);
-    let labels_on_left = left.iter().flatten().map(|mark| measure_text_width(&mark.label) + 1);
-    let margin = labels_on_left.max().unwrap_or(0).max(MIN_MARGIN);
+/// Draws one mark for each of the [`points`], and the key beside its mark.
+pub(super) fn draw(marks: [Span; MARKS], key: Option<&Key>) -> Vec<Row> {
+    // Each row's spans, with the columns at which they begin.
+    let mut rows: [Vec<(usize, Span)>; ROWS] = Default::default();
+    for (mark, span) in marks.into_iter().enumerate() {
+        let (row, column) = position(mark);
+        rows[row].push((column, span));
+    }
 
     let dim = Style::new().dimmed();
-    let mut rows = Vec::new();
-    for (index, &(indent, _)) in OUTLINE.iter().enumerate() {
-        let (left_style, left_text) = match &left[ROWS - 1 - index] {
-            Some(mark) => (mark.style, format!("{} {}", mark.label, mark.symbol)),
-            None => (dim, dot.to_string()),
-        };
-        let padding = " ".repeat(margin + indent + 1 - measure_text_width(&left_text));
+    rows[0].push((18, (dim, "─>".to_owned())));
+    rows[ROWS - 1].push((5, (dim, "<─".to_owned())));
 
-        // The circle is indented on both sides, and each of its two ends takes a column.
-        let inner_width = DIAMETER - 2 * indent - 2;
-        let inside = (dim, format!("{:^inner_width$}", inner_text(index, dot, caption)));
-
-        let right_end = match &right[index] {
-            Some(mark) => (mark.style, format!("{} {}", mark.symbol, mark.label)),
-            None => (dim, dot.to_string()),
-        };
-        rows.push(vec![(Style::new(), padding), (left_style, left_text), inside, right_end]);
+    if let Some(key) = key {
+        let (row, column, label) = label_inside(key);
+        rows[row].push((column, (Style::new().bold(), label)));
     }
-    rows
+    rows.into_iter().map(lay_out).collect()
 }
 
-/// Returns the text between the two ends of a row. Arrows at the top and at the bottom show the
-/// direction, and the `caption` is centred between them.
-fn inner_text(row: usize, dot: char, caption: &[&str]) -> String {
-    let caption_top = (ROWS - caption.len()) / 2;
-    if row == 0 {
-        format!("{dot} > {dot}")
-    } else if row == ROWS - 1 {
-        format!("{dot} < {dot}")
-    } else if (caption_top..caption_top + caption.len()).contains(&row) {
-        caption[row - caption_top].to_owned()
+/// Returns the row, the first column and the text of a label whose `*` is next to the key's mark.
+fn label_inside(key: &Key) -> (usize, usize, String) {
+    let (mark_row, mark_column) = position(nearest_mark(key));
+    // The top and bottom rows are full, so their labels go into the next row.
+    let row = mark_row.clamp(1, ROWS - 2);
+
+    // These columns are free, with a space between them and the marks of the row.
+    let marks_in_row = (0..MARKS).map(position).filter(|(other_row, _)| *other_row == row);
+    let left_columns = marks_in_row.map(|(_, column)| column).filter(|column| *column < WIDTH / 2);
+    let first = left_columns.max().unwrap_or(0) + 2;
+    let last = WIDTH - 1 - first;
+
+    let star = mark_column.clamp(first, last);
+    if star <= WIDTH / 2 {
+        (row, star, format!("* {}", key_label(key, last - star - 1)))
     } else {
-        String::new()
+        let name = key_label(key, star - first - 1);
+        (row, star - 1 - measure_text_width(&name), format!("{name} *"))
     }
 }
 
-/// Gives each mark a slot of its own. Returns the slots, clockwise from the top.
-fn place(mut marks: Vec<Mark>) -> [Option<Mark>; SLOTS] {
-    marks.sort_by_key(|mark| mark.hash);
-    let count = marks.len();
-    let mut slots = [const { None }; SLOTS];
-    let mut first_free = 0;
-    for (index, mark) in marks.into_iter().enumerate() {
-        // The later marks need slots too.
-        let last_allowed = SLOTS - (count - index);
-        let slot = nearest_slot(mark.hash).clamp(first_free, last_allowed);
-        slots[slot] = Some(mark);
-        first_free = slot + 1;
+/// Puts spaces between the spans, so that each begins at its column.
+fn lay_out(mut spans: Vec<(usize, Span)>) -> Row {
+    spans.sort_by_key(|(column, _)| *column);
+    let mut row = Vec::new();
+    let mut end = 0;
+    for (column, (style, text)) in spans {
+        row.push((Style::new(), " ".repeat(column - end)));
+        end = column + measure_text_width(&text);
+        row.push((style, text));
     }
-    slots
+    row
 }
 
-fn nearest_slot(hash: u64) -> usize {
-    // The 2^64 hashes make one full turn.
-    let degrees = ((u128::from(hash) * 360) >> 64) as u32;
-    (0..SLOTS).min_by_key(|slot| slot_angle(*slot).abs_diff(degrees)).expect("a circle has slots")
+fn nearest_mark(key: &Key) -> usize {
+    (key.token().0.wrapping_add(SPACING / 2) / SPACING) as usize
 }
 
-/// Returns the angle of a slot, in degrees from the top. The left side is the right side rotated by
-/// half a turn.
-fn slot_angle(slot: usize) -> u32 {
-    let (_, angle) = OUTLINE[slot % ROWS];
-    if slot < ROWS { angle } else { 180 + angle }
+/// Returns the row and the column of a mark. The left half is the right half rotated by half a
+/// turn.
+fn position(mark: usize) -> (usize, usize) {
+    let (row, column) = RIGHT_HALF[mark % RIGHT_HALF.len()];
+    if mark < RIGHT_HALF.len() { (row, column) } else { (ROWS - 1 - row, WIDTH - 1 - column) }
 }
 
-/// For each row, its indentation, and the angle of its right end in degrees from the top.
-const OUTLINE: [(usize, u32); ROWS] = [
-    (8, 19),
-    (4, 41),
-    (2, 55),
-    (1, 67),
-    (0, 79),
-    (0, 90),
-    (0, 101),
-    (1, 113),
-    (2, 125),
-    (4, 139),
-    (8, 161),
+/// The row and the column of each mark, from the top to just before the bottom.
+const RIGHT_HALF: [(usize, usize); MARKS / 2] = [
+    (0, 12),
+    (0, 14),
+    (0, 16),
+    (1, 18),
+    (1, 20),
+    (2, 22),
+    (3, 23),
+    (4, 24),
+    (5, 24),
+    (6, 24),
+    (7, 23),
+    (8, 22),
+    (9, 20),
+    (9, 18),
+    (10, 16),
+    (10, 14),
 ];
+pub(super) const MARKS: usize = 32;
+/// The number of hashes from one mark to the next.
+const SPACING: u64 = u64::MAX / MARKS as u64 + 1;
 const ROWS: usize = 11;
-const SLOTS: usize = 2 * ROWS;
 /// The width in columns. A character is about twice as high as it is wide.
-const DIAMETER: usize = 25;
-const MIN_MARGIN: usize = 2;
+pub(super) const WIDTH: usize = 25;
