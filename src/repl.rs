@@ -402,11 +402,13 @@ impl Repl {
         }
     }
 
-    /// Returns the names that TAB can complete.
+    /// Returns the names that the editor completes and accepts.
     fn names(&mut self) -> KnownNames {
         KnownNames {
             nodes: self.current().backend().node_names(),
             keys: self.console.used_keys.words(),
+            lesson_commands: if self.lesson.is_some() { Lesson::commands() } else { Vec::new() },
+            awaits_answer: self.lesson.as_ref().is_some_and(Lesson::is_at_question),
         }
     }
 

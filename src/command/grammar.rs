@@ -27,7 +27,7 @@ pub(crate) use command::{
 pub use table::SPECS;
 
 use kvsim_core::ring::Zone;
-use kvsim_core::types::{Duration, Version, named_enum};
+use kvsim_core::types::{Duration, Level, Version, named_enum};
 use kvsim_sim::api::{HealScope, KillStage, Preset};
 use kvsim_sim::cluster::EventKind;
 
@@ -148,6 +148,8 @@ named_enum! {
         Clients = "a number of clients (1, 20, 500), or `stop`",
         /// The name of a setting.
         Setting = "a setting (`config` lists them)",
+        /// Names of measures, with commas between them.
+        Measures = "a list of measures (`help measures` lists them)",
         /// A whole number, which may be negative.
         Integer = "a 64-bit integer (1, 20, -5)",
         /// The version of a write.
@@ -211,26 +213,45 @@ named_enum! {
 }
 
 impl ArgKind {
+    /// Returns the fixed words that are of this kind. Some kinds also take other text.
+    pub(crate) fn keywords(self) -> &'static [&'static str] {
+        match self {
+            Self::FileFormat => &FileFormat::NAMES,
+            Self::Delimiter => &Delimiter::NAMES,
+            Self::Workload => &Preset::NAMES,
+            Self::Scope => &HealScope::NAMES,
+            Self::Stage => &KillStage::NAMES,
+            Self::EventKind => &EventKind::NAMES,
+            Self::Level => &Level::NAMES,
+            Self::DiskState => &["full", "slow", "failing", "ok"],
+            Self::Switch => &["on", "off"],
+            Self::Failover => &["failover"],
+            Self::Clients => &["stop"],
+            Self::RingChange => &["addnode", "removenode"],
+            Self::Operation => &["put", "get", "incr", "commit"],
+            _ => &[],
+        }
+    }
+
     /// Returns the normal spelling of `text` (`copying` for `COPYING`), or `None` if it is not of
     /// this kind.
     fn normalize(self, text: &str) -> Option<String> {
         match self {
             // Keywords match in any case.
             Self::Setting => Some(settings::find(&text.to_ascii_lowercase())?.name.to_owned()),
-            Self::FileFormat => find_keyword(text, &FileFormat::NAMES),
-            Self::Delimiter => find_keyword(text, &Delimiter::NAMES),
-            Self::Workload => find_keyword(text, &Preset::NAMES),
-            Self::Scope => find_keyword(text, &HealScope::NAMES),
-            Self::Stage => find_keyword(text, &KillStage::NAMES),
-            Self::EventKind => find_keyword(text, &EventKind::NAMES),
-            Self::DiskState => find_keyword(text, &["full", "slow", "failing", "ok"]),
-            Self::Switch => find_keyword(text, &["on", "off"]),
-            Self::Failover => find_keyword(text, &["failover"]),
-            Self::Clients if text.eq_ignore_ascii_case("stop") => Some("stop".to_owned()),
+            Self::FileFormat
+            | Self::Delimiter
+            | Self::Workload
+            | Self::Scope
+            | Self::Stage
+            | Self::EventKind
+            | Self::DiskState
+            | Self::Switch
+            | Self::Failover => find_keyword(text, self.keywords()),
+            Self::Clients if let Some(stop) = find_keyword(text, self.keywords()) => Some(stop),
 
             // A command may also be given by an alias.
-            Self::RingChange => find_keyword(find(text)?.name, &["addnode", "removenode"]),
-            Self::Operation => find_keyword(find(text)?.name, &["put", "get", "incr", "commit"]),
+            Self::RingChange | Self::Operation => find_keyword(find(text)?.name, self.keywords()),
 
             Self::Weight => Some(units::weight(text)?.to_string()),
             Self::Zone => {
@@ -290,6 +311,7 @@ impl ArgKind {
             | Self::Count
             | Self::Clients
             | Self::Setting
+            | Self::Measures
             | Self::Integer
             | Self::Version
             | Self::Weight

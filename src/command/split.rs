@@ -18,6 +18,7 @@
 //! It then yields one statement at a time, which bounds its memory.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use super::error::UsageError;
 use super::escape;
@@ -123,6 +124,25 @@ pub fn is_open(line: &[u8]) -> bool {
     matches!(statements(line), Err(UsageError::UnclosedQuote { .. }))
 }
 
+/// Returns the first word of each statement, with its position in `line`. The line may be
+/// unfinished: the list ends where it is malformed.
+pub fn first_words(line: &[u8]) -> Vec<(Range<usize>, Word)> {
+    let mut words = Vec::new();
+    let mut statements = Statements { rest: line };
+    loop {
+        statements.skip_to_statement();
+        let start = line.len() - statements.rest.len();
+        let mut ahead = statements.clone();
+        match ahead.word() {
+            Ok(word) if start < line.len() => {
+                words.push((start..line.len() - ahead.rest.len(), word));
+            }
+            _ => return words,
+        }
+        statements.next();
+    }
+}
+
 /// An iterator over the statements of a line. It ends after an error.
 #[derive(Clone, Debug)]
 pub struct Statements<'a> {
@@ -144,12 +164,11 @@ impl Iterator for Statements<'_> {
 impl<'a> Statements<'a> {
     /// Reads the next statement that has words.
     fn statement(&mut self) -> Result<Option<Statement>, UsageError> {
+        self.skip_to_statement();
         let mut words = Vec::new();
         let mut commented = false;
         while let Some(&byte) = self.rest.first() {
-            // `;` and a newline end a statement. Before its first word they are skipped like
-            // spaces, so that no statement is empty.
-            if matches!(byte, b';' | b'\n') && !words.is_empty() {
+            if matches!(byte, b';' | b'\n') {
                 break;
             }
 
@@ -157,17 +176,12 @@ impl<'a> Statements<'a> {
             if separator > 0 {
                 self.rest = &self.rest[separator..];
             } else if byte == b'#' {
-                commented = !words.is_empty();
-                self.take_until(|rest| rest.starts_with(b"\n"));
+                commented = true;
+                self.skip_comment();
             } else if words.len() == MAX_WORDS {
                 return Err(UsageError::TooManyWords { max: MAX_WORDS });
             } else {
-                let word = self.word()?;
-                let is_prompt =
-                    words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
-                if !is_prompt {
-                    words.push(word);
-                }
+                words.push(self.word()?);
             }
         }
 
@@ -175,6 +189,28 @@ impl<'a> Statements<'a> {
             return Ok(None);
         }
         Ok(Some(Statement { words, commented }))
+    }
+
+    /// Skips the separators, comments and prompts before a statement, so that none is empty.
+    fn skip_to_statement(&mut self) {
+        loop {
+            let separator = separator_length(self.rest);
+            if separator > 0 {
+                self.rest = &self.rest[separator..];
+            } else if self.rest.starts_with(b"#") {
+                self.skip_comment();
+            } else if let Some(rest) = PROMPTS.iter().find_map(|text| self.rest.strip_prefix(*text))
+                && ends_word(rest)
+            {
+                self.rest = rest;
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn skip_comment(&mut self) {
+        self.take_until(|rest| rest.starts_with(b"\n"));
     }
 
     /// Reads one word: an unquoted part, a quoted part, or the first followed by the second.

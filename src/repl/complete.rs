@@ -3,18 +3,19 @@
 //!
 //! [`word_at_end`] finds out what the word must be: a command, a flag or an argument of some kind.
 //! TAB then offers its [`files`](CursorWord::files) or [`candidates`](CursorWord::candidates).
-//! Inside quotes only files are offered.
+//! Inside quotes only files are offered. [`unknown_commands`] finds the words to mark as mistakes.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{self, Path};
 
-use kvsim_core::types::{Key, Level};
-use kvsim_sim::api::{DiskFault, HealScope, KillStage, Preset};
-use kvsim_sim::cluster::EventKind;
+use kvsim_core::types::Key;
 
-use crate::command::grammar::{self, ArgKind, Effect, FileFormat, Need, SPECS, Spec};
-use crate::command::settings::SETTINGS;
-use crate::command::{escape, node_list, paths};
+use crate::command::grammar::{self, ArgKind, Argument, Effect, Need, SPECS, Spec};
+use crate::command::measures::MEASURES;
+use crate::command::settings::{self, SETTINGS, Setting};
+use crate::command::topics::TOPICS;
+use crate::command::{escape, node_list, paths, split};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
@@ -25,6 +26,34 @@ pub struct KnownNames {
     pub nodes: Vec<String>,
     /// Recently used keys, newest first, quoted for the prompt.
     pub keys: Vec<String>,
+    /// The commands that the open lesson adds.
+    pub lesson_commands: Vec<&'static str>,
+    /// True at a lesson's question, where a line may be the text of an answer.
+    pub awaits_answer: bool,
+}
+
+impl KnownNames {
+    fn commands(&self) -> impl Iterator<Item = &'static str> {
+        SPECS.iter().flat_map(Spec::names).chain(self.lesson_commands.iter().copied())
+    }
+}
+
+/// Returns the positions of the unknown commands in `line`. The word at the `cursor` is still being
+/// typed, so it is unknown only if no command begins with it.
+pub fn unknown_commands(line: &str, cursor: usize, names: &KnownNames) -> Vec<Range<usize>> {
+    let mut unknown = Vec::new();
+    if names.awaits_answer {
+        return unknown;
+    }
+    for (range, word) in split::first_words(line.as_bytes()) {
+        let word = String::from_utf8_lossy(&word.bytes).to_ascii_lowercase();
+        let is_being_typed = range.start < cursor && cursor <= range.end;
+        let matches = |name: &str| name == word || (is_being_typed && name.starts_with(&word));
+        if !names.commands().any(matches) {
+            unknown.push(range);
+        }
+    }
+    unknown
 }
 
 /// Recently used keys, oldest first. Duplicates are allowed, so that scripts do not pay for a
@@ -70,6 +99,8 @@ enum WordRole {
     Argument {
         spec: &'static Spec,
         index: usize,
+        /// The setting that an earlier argument has named.
+        setting: Option<&'static Setting>,
     },
     FlagValue(ArgKind),
     /// The command is unknown, or the word is quoted text.
@@ -98,6 +129,20 @@ pub fn word_at_end(text: &str) -> CursorWord<'_> {
     let mut cursor_word = CursorWord { start, word, role };
     if is_in_quote && !cursor_word.is_file() {
         cursor_word.role = WordRole::Nothing;
+    }
+
+    // Only the value of `--flag=value` is completed, and only the last item of a list.
+    if let WordRole::Flag(spec) = cursor_word.role
+        && let Some((name, _)) = word.split_once('=')
+        && let Some(value) = spec.flag(name).and_then(|flag| flag.value)
+    {
+        cursor_word.role = WordRole::FlagValue(value.kind);
+        cursor_word.skip(name.len() + 1);
+    }
+    if cursor_word.kind() == Some(ArgKind::Measures)
+        && let Some(comma) = cursor_word.word.rfind(',')
+    {
+        cursor_word.skip(comma + 1);
     }
     cursor_word
 }
@@ -150,13 +195,18 @@ fn last_statement(text: &str) -> Statement<'_> {
 fn role_in(spec: &'static Spec, before: &[&str], word: &str) -> WordRole {
     let mut argument_count = 0;
     let mut awaited_value = None;
+    let mut setting = None;
     for earlier in before {
         if awaited_value.is_some() {
             // The value of a flag does not count as an argument.
             awaited_value = None;
         } else if let Some(flag) = spec.flag(earlier) {
             awaited_value = flag.value;
-        } else {
+        } else if earlier.split_once('=').is_none_or(|(name, _)| spec.flag(name).is_none()) {
+            // Neither does `--flag=value`.
+            if argument_count == 0 && spec.takes(ArgKind::Setting) {
+                setting = settings::find(&earlier.to_ascii_lowercase());
+            }
             argument_count += 1;
         }
     }
@@ -164,15 +214,25 @@ fn role_in(spec: &'static Spec, before: &[&str], word: &str) -> WordRole {
     match awaited_value {
         Some(value) => WordRole::FlagValue(value.kind),
         None if word.starts_with('-') => WordRole::Flag(spec),
-        None => WordRole::Argument { spec, index: spec.argument_index(argument_count) },
+        // A list of nodes has any number of words.
+        None if let [Argument { kind: ArgKind::Nodes, .. }] = spec.arguments => {
+            WordRole::Argument { spec, index: 0, setting }
+        }
+        None => WordRole::Argument { spec, index: spec.argument_index(argument_count), setting },
     }
 }
 
 impl CursorWord<'_> {
+    /// Leaves the first `length` bytes of the word as they were typed.
+    fn skip(&mut self, length: usize) {
+        self.start += length;
+        self.word = &self.word[length..];
+    }
+
     /// Returns the kind of value that the word must be, if that is known.
     pub fn kind(&self) -> Option<ArgKind> {
         match self.role {
-            WordRole::Argument { spec, index } => {
+            WordRole::Argument { spec, index, .. } => {
                 spec.arguments.get(index).map(|argument| argument.kind)
             }
             WordRole::FlagValue(kind) => Some(kind),
@@ -228,8 +288,11 @@ impl CursorWord<'_> {
     /// Returns the completions of the word, in the order in which they are offered.
     pub fn candidates(&self, names: &KnownNames) -> Vec<String> {
         let mut candidates = match self.role {
-            WordRole::Command => self.values(ArgKind::Command, names),
+            WordRole::Command => to_strings(names.commands()),
             WordRole::Flag(spec) => to_strings(spec.flags.iter().map(|flag| flag.name)),
+            WordRole::Argument { setting: Some(setting), .. } if self.kind().is_some() => {
+                to_strings(setting.choices.iter().copied())
+            }
             _ => match self.kind() {
                 Some(kind) => self.values(kind, names),
                 None => Vec::new(),
@@ -248,7 +311,7 @@ impl CursorWord<'_> {
     /// Returns the known values of an argument of this kind.
     fn values(&self, kind: ArgKind, names: &KnownNames) -> Vec<String> {
         match kind {
-            ArgKind::Command => to_strings(SPECS.iter().flat_map(Spec::names)),
+            ArgKind::Command => help_subjects(),
             ArgKind::Look => {
                 let looks =
                     |spec: &&Spec| spec.effect == Effect::Looks && spec.need != Need::Session;
@@ -262,25 +325,17 @@ impl CursorWord<'_> {
             ArgKind::NewNode => vec![free_name(&names.nodes)],
             ArgKind::Key => names.keys.clone(),
             ArgKind::NodeOrKey => names.nodes.iter().chain(&names.keys).cloned().collect(),
-            ArgKind::Level => to_strings(Level::NAMES),
-            ArgKind::Switch => to_strings(["on", "off"]),
-            ArgKind::Failover => to_strings(["failover"]),
-            ArgKind::Clients => to_strings(["stop"]),
             ArgKind::Setting => to_strings(SETTINGS.iter().map(|setting| setting.name)),
-            ArgKind::Scope => to_strings(HealScope::NAMES),
-            ArgKind::EventKind => to_strings(EventKind::NAMES),
-            ArgKind::Stage => to_strings(KillStage::NAMES),
-            ArgKind::FileFormat => to_strings(FileFormat::NAMES),
-            ArgKind::Workload => to_strings(Preset::NAMES),
-            ArgKind::DiskState => to_strings(DiskFault::NAMES.into_iter().chain(["ok"])),
-            _ => Vec::new(),
+            ArgKind::Measures => to_strings(MEASURES.iter().map(|measure| measure.name)),
+            // The delimiter `;` needs quotes.
+            _ => kind.keywords().iter().map(|word| escape::word(word.as_bytes())).collect(),
         }
     }
 
     /// Returns the names of the remaining arguments, if the cursor follows a space: `VALUE` after
     /// `put apple `.
     pub fn hint(&self) -> Option<String> {
-        let WordRole::Argument { spec, index } = self.role else { return None };
+        let WordRole::Argument { spec, index, .. } = self.role else { return None };
         let rest = spec.arguments.get(index..)?;
         if !self.word.is_empty() || rest.is_empty() {
             return None;
@@ -298,6 +353,15 @@ impl CursorWord<'_> {
 
 fn to_strings(words: impl IntoIterator<Item = &'static str>) -> Vec<String> {
     words.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the words that `help` explains, sorted. A command and a term may have the same name.
+fn help_subjects() -> Vec<String> {
+    let mut words = BTreeSet::from(["all", "measures"]);
+    words.extend(SPECS.iter().flat_map(Spec::names));
+    words.extend(TOPICS.iter().flat_map(|topic| &topic.names));
+    words.extend(SETTINGS.iter().map(|setting| setting.name));
+    to_strings(words)
 }
 
 /// Returns the readable names in `directory` that begin with `prefix`. The name of a directory ends

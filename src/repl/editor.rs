@@ -1,17 +1,21 @@
 //! The line editor, with history, completion and hints. It reads the prompt's lines, and the
 //! answers to questions.
+//!
+//! With colour, it also marks unknown commands in red, and suggests the rest of an earlier line in
+//! dim text, as fish does. Only the right arrow key makes a suggestion part of the line.
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Read, Seek, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
-use anstyle::Style;
+use anstyle::{AnsiColor, Style};
 use etcetera::BaseStrategy;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
-use rustyline::highlight::Highlighter;
-use rustyline::hint::{Hint, Hinter};
+use rustyline::highlight::{CmdKind, Highlighter};
+use rustyline::hint::{Hint, Hinter, HistoryHinter};
 use rustyline::history::{FileHistory, History};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
@@ -28,6 +32,8 @@ const OPEN_QUOTE: &str = "  (a quote is open: close it, or press Ctrl-C to cance
 const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 /// The number of lines of history that are kept.
 const HISTORY_LINES: usize = 1_000;
+/// The longest suggestion, in bytes. Each key redraws it, and a large value would fill the screen.
+const MAX_SUGGESTION: usize = 240;
 
 /// A line editor on a terminal.
 pub struct LineEditor {
@@ -261,6 +267,28 @@ struct Helper {
     has_color: bool,
 }
 
+impl Helper {
+    fn unknown_commands(&self, line: &str, cursor: usize) -> Vec<Range<usize>> {
+        // The output in a pasted transcript does not run, so it is no mistake.
+        if typed_in(line) != line {
+            return Vec::new();
+        }
+        complete::unknown_commands(line, cursor, &self.names)
+    }
+
+    /// Returns the rest of the latest line in the history that begins with `line`.
+    fn suggestion(&self, line: &str, context: &Context<'_>) -> Option<String> {
+        let rest = HistoryHinter::new().hint(line, line.len(), context)?;
+        // The terminal would obey control characters, such as the line ends of a paste.
+        if rest.len() > MAX_SUGGESTION || rest.contains(char::is_control) {
+            return None;
+        }
+        // The history also has mistyped lines, and the commands of lessons that are over.
+        let is_known = self.unknown_commands(&format!("{line}{rest}"), 0).is_empty();
+        if is_known { Some(rest) } else { None }
+    }
+}
+
 /// Continues an open quote on the next line. Terminals only: in a pipe, it would swallow the
 /// remaining input.
 impl Validator for Helper {
@@ -291,35 +319,66 @@ impl Completer for Helper {
     }
 }
 
-/// A hint that is only shown. Unlike a `String`, the right arrow key does not insert it.
-struct ArgHint(String);
+/// The dim text after the cursor.
+enum LineHint {
+    /// Text that the right arrow key inserts.
+    Suggestion(String),
+    /// Text that is only shown, such as the names of the remaining arguments.
+    Note(String),
+}
 
-impl Hint for ArgHint {
+impl Hint for LineHint {
     fn display(&self) -> &str {
-        &self.0
+        match self {
+            LineHint::Suggestion(text) | LineHint::Note(text) => text,
+        }
     }
 
     fn completion(&self) -> Option<&str> {
-        None
+        match self {
+            LineHint::Suggestion(text) => Some(text),
+            LineHint::Note(_) => None,
+        }
     }
 }
 
 impl Hinter for Helper {
-    type Hint = ArgHint;
+    type Hint = LineHint;
 
-    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<ArgHint> {
+    fn hint(&self, line: &str, cursor: usize, context: &Context<'_>) -> Option<LineHint> {
         if cursor < line.len() || !self.has_color {
             return None;
         }
         // Enter was pressed inside quotes: without a hint the prompt would seem to hang.
         if line.contains('\n') && split::is_open(line.as_bytes()) {
-            return Some(ArgHint(OPEN_QUOTE.to_owned()));
+            return Some(LineHint::Note(OPEN_QUOTE.to_owned()));
         }
-        complete::word_at_end(line).hint().map(ArgHint)
+        match self.suggestion(line, context) {
+            Some(rest) => Some(LineHint::Suggestion(rest)),
+            None => complete::word_at_end(line).hint().map(LineHint::Note),
+        }
     }
 }
 
+/// rustyline calls these methods only if colour is enabled.
 impl Highlighter for Helper {
+    fn highlight<'l>(&self, line: &'l str, cursor: usize) -> Cow<'l, str> {
+        let red = AnsiColor::Red.on_default();
+        let mut marked = String::new();
+        let mut end = 0;
+        for range in self.unknown_commands(line, cursor) {
+            marked += &line[end..range.start];
+            end = range.end;
+            marked += &format!("{red}{}{red:#}", &line[range]);
+        }
+        (marked + &line[end..]).into()
+    }
+
+    /// Asks for a redraw while a word is marked. rustyline also redraws once after that.
+    fn highlight_char(&self, line: &str, cursor: usize, _: CmdKind) -> bool {
+        !self.unknown_commands(line, cursor).is_empty()
+    }
+
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         let dim = Style::new().dimmed();
         format!("{dim}{hint}{dim:#}").into()

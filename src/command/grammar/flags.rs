@@ -212,7 +212,7 @@ pub(super) const CLIENTS_FLAGS: &[Flag] = &[
 pub(super) const SWEEP_FLAGS: &[Flag] = &[
     option(
         "--measure",
-        required("A,B", ArgKind::Value),
+        required("A,B", ArgKind::Measures),
         "what to measure and plot (default: those that differ, see `help measures`)",
     ),
     option("--seeds", required("N", ArgKind::Count), "the runs for each value (default: 5)"),

@@ -32,6 +32,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Duration | ArgKind::Lifetime => "5s",
         ArgKind::Count | ArgKind::Clients | ArgKind::Transaction => "3",
         ArgKind::Setting => "Queue",
+        ArgKind::Measures => "p50,p99",
         ArgKind::Integer => "-3",
         ArgKind::Version => "1004210.1.0",
         ArgKind::Weight | ArgKind::Exponent => "0.5",

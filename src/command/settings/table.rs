@@ -157,6 +157,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "hedge",
         value_name: "D|off",
         help: "Ask more replicas if a read takes longer than this",
+        choices: &["1ms", "10ms", "off"],
         scope: Scope::Nodes,
         parse: |text| {
             let delay = or_off(text, duration(text, WAITS))?;
@@ -174,6 +175,7 @@ pub const SETTINGS: &[Setting] = &[
         value_name: "SPEC",
         help: "Message latency, in ms or with a unit: `const:MS`, `uniform:FROM,TO`, `exp:RATE`, \
                `pareto:XM,ALPHA`, `mix:P%PART+..` or `file:PATH`",
+        choices: &[LAN, "const:1", "uniform:1,3", "exp:2"],
         parse: |text| {
             let latency = latency(text)?;
             edit(move |config| config.latency = latency.clone())
@@ -259,6 +261,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "capacity",
         value_name: "N|off",
         help: "Requests per second that each simulated node can serve (see `kvsim guide load`)",
+        choices: &["100", "1000", "off"],
         parse: |text| match or_off(text, count(text, "requests per second", UP_TO_A_MILLION))? {
             Some(rate) => {
                 edit(move |config| config.capacity = Some(Capacity { rate, ..capacity(config) }))
@@ -296,6 +299,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "bandwidth",
         value_name: "RATE|off",
         help: "Bandwidth of each node, such as `100MB/s` (needs `--capacity`)",
+        choices: &["100MB/s", "1Gbit/s", "off"],
         needs_capacity: true,
         parse: |text| {
             let expected = "expected a rate of at least `1KB/s`, such as `100MB/s` or `1Gbit/s`";
@@ -329,6 +333,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "shed",
         value_name: "D|off",
         help: "Drop queued requests that are older than this (needs `--capacity`)",
+        choices: &["10ms", "100ms", "off"],
         needs_capacity: true,
         parse: |text| {
             let age = or_off(text, duration(text, WAITS))?;

@@ -3,7 +3,8 @@ use super::*;
 fn names() -> KnownNames {
     let mut used = UsedKeys::default();
     ["apple", "a b", "apple"].iter().for_each(|key| used.push(key.as_bytes()));
-    KnownNames { nodes: vec!["node1".to_owned(), "Node3".to_owned()], keys: used.words() }
+    let nodes = vec!["node1".to_owned(), "Node3".to_owned()];
+    KnownNames { nodes, keys: used.words(), ..KnownNames::default() }
 }
 
 fn offered(text: &str) -> Vec<String> {
@@ -22,6 +23,7 @@ fn first_word_completes_to_command() {
 #[test]
 fn arguments_complete_by_kind() {
     assert_eq!(offered("kill n"), ["node1", "Node3"]);
+    assert_eq!(offered("restart node1 "), ["node1", "Node3", "all"]);
     assert_eq!(offered("addnode "), ["node2"]);
     assert_eq!(offered("get "), ["apple", "\"a b\""]);
     assert_eq!(offered("mput apple 1 ap"), ["apple"]);
@@ -58,6 +60,74 @@ fn flags_and_flag_values_complete() {
 }
 
 #[test]
+fn settings_and_their_values_complete() {
+    assert_eq!(offered("config sy"), ["sync"]);
+    assert_eq!(offered("config SYNC "), ["always", "interval", "never"]);
+    assert_eq!(offered("config --yes vnodes 1"), ["1", "16", "128"]);
+    assert_eq!(offered("config hedge o"), ["off"]);
+    assert_eq!(offered("config sync always "), [""; 0]);
+    assert_eq!(offered("sweep --seeds 2 write one q"), ["quorum"]);
+    assert_eq!(offered("put sync "), [""; 0]);
+}
+
+#[test]
+fn last_measure_of_a_list_completes() {
+    assert_eq!(offered("sweep write 1 --measure goodp"), ["goodput"]);
+    for line in ["sweep write 1 --measure p50,goodp", "sweep write 1 --measure=p50,goodp"] {
+        assert_eq!(offered(line), ["goodput"]);
+        assert_eq!(&line[word_at_end(line).start..], "goodp");
+    }
+}
+
+#[test]
+fn keywords_complete() {
+    assert_eq!(offered("plan r"), ["removenode"]);
+    assert_eq!(offered("explain "), ["put", "get", "incr", "commit"]);
+    assert_eq!(offered("load a.csv --delimiter "), [",", "\";\"", "|"]);
+    assert_eq!(offered("get a --consistency=q"), ["quorum"]);
+    assert_eq!(offered("get --consistency=one ap"), ["apple"]);
+}
+
+#[test]
+fn help_completes_words_that_it_explains() {
+    assert_eq!(offered("help tombs"), ["tombstone", "tombstones"]);
+    assert_eq!(offered("help leader"), ["leader"]);
+    assert_eq!(offered("tombs"), [""; 0]);
+    for word in offered("help ") {
+        assert!(grammar::HelpSubject::find(&word).is_some(), "{word}");
+    }
+}
+
+/// Returns the unknown commands of a line in which `^` stands for the cursor.
+fn unknown(text: &str, names: &KnownNames) -> Vec<String> {
+    let cursor = text.find('^').unwrap();
+    let line = text.replace('^', "");
+    let ranges = unknown_commands(&line, cursor, names);
+    ranges.into_iter().map(|range| line[range].to_owned()).collect()
+}
+
+#[test]
+fn unknown_commands_are_found() {
+    let cases: [(&str, &[&str]); 12] = [
+        ("^", &[]),
+        ("PU^", &[]),
+        ("pu^ a 1", &[]),
+        ("pu ^", &["pu"]),
+        ("pux^", &["pux"]),
+        ("pu; ge^", &["pu"]),
+        ("SET a 1;gte a\n caf\u{e9}^", &["gte", "caf\u{e9}"]),
+        ("put a 'x; y' # or; not^", &[]),
+        ("putt a \"x; y^", &["putt"]),
+        ("> \"get\" a^", &[]),
+        ("'open^", &[]),
+        ("hint^", &["hint"]),
+    ];
+    for (text, expected) in cases {
+        assert_eq!(unknown(text, &names()), expected, "{text}");
+    }
+}
+
+#[test]
 fn no_completion_inside_quotes() {
     assert_eq!(offered("get \"a"), [""; 0]);
     assert_eq!(offered("put \"a b\" 1 --t"), ["--ttl"], "a quoted word is one word");
@@ -91,6 +161,7 @@ fn odd_input_does_not_panic() {
         "\u{1f980} \u{1f980}",
     ] {
         offered(text);
+        unknown_commands(text, text.len(), &names());
         word_at_end(text).hint();
     }
 }

@@ -77,6 +77,15 @@ enum LessonWord {
     Leave,
 }
 
+/// The commands that a lesson adds to the grammar's.
+const COMMANDS: [(&str, LessonWord); 5] = [
+    ("hint", LessonWord::Hint),
+    ("solution", LessonWord::Solution),
+    ("again", LessonWord::Again),
+    ("next", LessonWord::Next),
+    ("leave", LessonWord::Leave),
+];
+
 impl Course {
     /// Runs a chapter on a new cluster, up to its first question or exercise.
     pub fn open(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
@@ -277,6 +286,15 @@ impl Lesson {
         exercise.allowed.iter().map(AllowedCommand::words).collect()
     }
 
+    /// Returns the names of the commands that a lesson adds, such as `hint`.
+    pub fn commands() -> Vec<&'static str> {
+        COMMANDS.iter().map(|(name, _)| *name).collect()
+    }
+
+    pub fn is_at_question(&self) -> bool {
+        matches!(self.step(), Some(Step::Question(_)))
+    }
+
     /// Returns `question`, `exercise` or `end`.
     pub fn waits_for(&self) -> &'static str {
         match self.step() {
@@ -436,15 +454,13 @@ impl Lesson {
 
     /// Parses a lesson command, or a choice given by letter or text.
     fn parse_word(&self, text: &str) -> Option<LessonWord> {
+        if let Some((_, word)) = COMMANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)) {
+            return Some(*word);
+        }
         match text.to_ascii_lowercase().as_bytes() {
             [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => {
                 Some(LessonWord::Choice(usize::from(letter - b'a')))
             }
-            b"hint" => Some(LessonWord::Hint),
-            b"solution" => Some(LessonWord::Solution),
-            b"again" => Some(LessonWord::Again),
-            b"next" => Some(LessonWord::Next),
-            b"leave" => Some(LessonWord::Leave),
             _ => self.parse_choice_text(text),
         }
     }

@@ -14,6 +14,9 @@ use expectrl::{Eof, Expect, Regex, Session};
 const PROMPT: &str = "kvsim> ";
 const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
+const RIGHT: &str = "\x1b[C";
+const RED: &str = "\x1b[31m";
+const DIM: &str = "\x1b[2m";
 /// Between two chapters of the walkthrough.
 const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 
@@ -31,13 +34,26 @@ fn spawn(folder: &Path, arguments: &[&str]) -> OsSession {
     on_terminal(folder, command)
 }
 
+/// The prompt of a cluster in memory, on a terminal of this type and without `NO_COLOR`.
+fn start_in_colour(folder: &Path, term: &str) -> OsSession {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.arg("--ephemeral").env("TERM", term);
+    for name in ["NO_COLOR", "CLICOLOR", "CLICOLOR_FORCE", "CI"] {
+        command.env_remove(name);
+    }
+    let mut terminal = in_folder(folder, command);
+    see(&mut terminal, PROMPT);
+    terminal
+}
+
 fn on_terminal(folder: &Path, mut command: Command) -> OsSession {
+    command.env("TERM", "xterm").env("NO_COLOR", "1");
+    in_folder(folder, command)
+}
+
+fn in_folder(folder: &Path, mut command: Command) -> OsSession {
     command.current_dir(folder).env_remove("KVSIM_DATA_DIR");
-    command
-        .env("XDG_STATE_HOME", folder)
-        .env("TERM", "xterm")
-        .env("NO_COLOR", "1")
-        .env("TMPDIR", folder);
+    command.env("XDG_STATE_HOME", folder).env("TMPDIR", folder);
     let mut terminal = Session::spawn(command).expect("a terminal");
     // Only a test that fails waits so long.
     terminal.set_expect_timeout(Some(Duration::from_secs(30)));
@@ -141,6 +157,98 @@ fn tab_completes_commands_nodes_and_keys() {
     see(&mut terminal, PROMPT);
 
     assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn tab_completes_settings_values_and_terms() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("config sy\tal\t\r").expect("keys");
+    see(&mut terminal, "A node syncs its log before it acknowledges a write");
+    terminal.send("help majo\t\r").expect("keys");
+    see(&mut terminal, "A quorum is a majority");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+/// Types `keys`, and returns what the terminal has received before `text`.
+#[track_caller]
+fn shown_before(terminal: &mut OsSession, keys: &str, text: &str) -> String {
+    terminal.send(keys).expect("keys");
+    let found = terminal.expect(text).expect(text);
+    String::from_utf8_lossy(found.before()).into_owned()
+}
+
+#[test]
+fn unknown_command_turns_red() {
+    let folder = temporary();
+    let mut terminal = start_in_colour(folder.path(), "xterm");
+    let shown = shown_before(&mut terminal, "count; gex", &format!("count; {RED}gex\x1b[0m"));
+    assert!(!shown.contains(RED), "{shown:?}");
+
+    // Backspace makes it the start of a command again.
+    let shown = shown_before(&mut terminal, "\x7ft a\r", "(nil)");
+    assert!(!shown.contains(RED), "{shown:?}");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn words_of_a_lesson_are_known() {
+    let folder = temporary();
+    let mut terminal = start_in_colour(folder.path(), "xterm");
+    shown_before(&mut terminal, "lesson 1\r", "lesson> ");
+    let mut shown = shown_before(&mut terminal, "Nowhere, it stays on node1\r", "Remove one node");
+    shown += &shown_before(&mut terminal, "hint\r", "Go clockwise");
+    shown += &shown_before(&mut terminal, "leav\t\r", "You have left the lesson.");
+    assert!(!shown.contains(RED), "{shown:?}");
+
+    shown_before(&mut terminal, "hint\r", &format!("{RED}hint"));
+    see(&mut terminal, "unknown command");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn only_right_arrow_accepts_a_suggestion() {
+    let folder = temporary();
+    let mut terminal = start_in_colour(folder.path(), "xterm");
+    shown_before(&mut terminal, "incr visits 10\r", "PUT visits = 10");
+    shown_before(&mut terminal, "incr v", &format!("incr v{DIM}isits 10"));
+    shown_before(&mut terminal, &format!("{RIGHT}\r"), "PUT visits = 20");
+    shown_before(&mut terminal, "incr visits", &format!("incr visits{DIM} 10"));
+    shown_before(&mut terminal, "\r", "PUT visits = 21");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn unsuitable_lines_are_not_suggested() {
+    let long = format!("count; put a {}", "x".repeat(300));
+    for line in ["countt", "count\\nput a 1", "count; put a \x1b[2J", &long] {
+        let folder = temporary();
+        fs::create_dir(folder.path().join("kvsim")).expect("a directory");
+        fs::write(folder.path().join("kvsim/history"), format!("#V2\n{line}\n")).expect("a file");
+        let mut terminal = start_in_colour(folder.path(), "xterm");
+        let shown = shown_before(&mut terminal, "count\r", "0 keys");
+        assert!(!shown.contains(DIM), "{shown:?}");
+        see(&mut terminal, PROMPT);
+        assert_eq!(leave(terminal), 0);
+    }
+}
+
+/// A suggestion would look like typed text.
+#[test]
+fn no_marks_or_suggestions_without_colour() {
+    let folders = [temporary(), temporary()];
+    let no_color = start(folders[0].path(), &["--ephemeral"]);
+    for mut terminal in [no_color, start_in_colour(folders[1].path(), "dumb")] {
+        shown_before(&mut terminal, "incr visits 10\r", "PUT visits = 10");
+        let shown = shown_before(&mut terminal, "incr v\rgex\r", "unknown command");
+        assert!(!shown.contains("its 10") && !shown.contains(RED), "{shown:?}");
+        see(&mut terminal, PROMPT);
+        assert_eq!(leave(terminal), 0);
+    }
 }
 
 #[test]
