@@ -187,26 +187,50 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds a hint to the errors of `kvsim kill node1`, `kvsim --demo 1` and `kvsim FILE`.
+/// Replaces clap's hint where it would lead astray, as for `kvsim FILE` and `kvsim --json`.
 fn with_hint(error: clap::Error, arguments: &[OsString]) -> clap::Error {
-    let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
-        return error;
-    };
-
-    let hint = if grammar::find(&unknown).is_some() {
-        "start `kvsim`, and type it at the prompt".to_owned()
-    } else if arguments.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
-        format!("to show one chapter, run `kvsim demo {unknown}`")
-    } else if Path::new(&unknown).is_file() {
-        format!("to run a script, use `kvsim run {}`", escape::word(unknown.as_bytes()))
-    } else if let Some(spec) =
-        suggest::synonym(&unknown).or(grammar::nearest(&unknown)).and_then(keys::find)
-    {
-        format!("use `kvsim {}`", spec.short_usage())
+    let context = |kind| error.get(kind).map(ToString::to_string);
+    let (problem, hint) = if let Some(word) = context(ContextKind::InvalidSubcommand) {
+        (format!("unknown subcommand '{word}'"), subcommand_hint(&word, arguments))
+    } else if let Some(flag) = context(ContextKind::InvalidArg) {
+        (format!("unknown flag '{flag}'"), flag_hint(&flag))
     } else {
         return error;
     };
-    clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
+    match hint {
+        Some(hint) => clap::Error::raw(error.kind(), format!("{problem}\nhint: {hint}")),
+        None => error,
+    }
+}
+
+fn subcommand_hint(unknown: &str, arguments: &[OsString]) -> Option<String> {
+    if arguments.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
+        return Some(format!("to show one chapter, run `kvsim demo {unknown}`"));
+    }
+    if Path::new(unknown).is_file() {
+        let file = escape::word(unknown.as_bytes());
+        return Some(format!("to run a script, use `kvsim run {file}`"));
+    }
+
+    // The whole command may be in quotes.
+    let word = unknown.split(' ').next()?;
+    let meant = suggest::synonym(word).or(suggest::counterpart(word)).unwrap_or(word);
+    // For a typo of any other subcommand, clap finds the nearest.
+    let spec = grammar::find(meant).or_else(|| keys::find(grammar::nearest(word)?))?;
+    Some(match spec.name {
+        name if keys::find(name).is_some() => format!("use `kvsim {}`", spec.short_usage()),
+        name if command().find_subcommand(name).is_some() => format!("see `kvsim help {name}`"),
+        name => format!("type `{name}` at the prompt of `kvsim`, or pipe the line into it"),
+    })
+}
+
+/// Returns the hint for a flag of redis-cli or sqlite3.
+fn flag_hint(flag: &str) -> Option<String> {
+    match flag {
+        "--json" => Some("use `--format json`".to_owned()),
+        "--raw" => Some("omit it, because a pipe gets the value as it is".to_owned()),
+        _ => None,
+    }
 }
 
 /// A distributed key-value store for learning: use it, break it, rewind it.

@@ -22,6 +22,7 @@ pub mod sweep;
 mod tracked_disk;
 mod verdict;
 
+use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Error, KeyCount, OpenTransactions};
 
 use self::input::{Input, LostStep, Refusal, Typed};
@@ -30,7 +31,8 @@ use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
 use crate::command::grammar::{
-    HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand, TransactionCommand,
+    FaultCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
+    TransactionCommand,
 };
 use crate::command::numbers::counted_keys;
 use crate::command::{
@@ -217,8 +219,8 @@ impl dyn Session + '_ {
         }
     }
 
-    /// Returns false if a command is not available here, or is about a node, a transaction or
-    /// clients that the session does not have.
+    /// Returns false if a command would be refused: it is not available here, or is about a node, a
+    /// transaction or clients that the session does not have.
     fn would_accept(&mut self, ParsedCommand { spec, mut command, .. }: ParsedCommand) -> bool {
         if let Some(kind @ RealCluster::Nodes) = self.real_cluster()
             && kind.alternative(spec).is_some()
@@ -238,6 +240,7 @@ impl dyn Session + '_ {
                 Some(name) => self.transactions().is_some_and(|open| open.names().contains(name)),
                 None => self.is_in_transaction(),
             },
+            Command::Fault(FaultCommand::Latency { spec }) => Latency::parse(spec).is_ok(),
             Command::Simulator(SimulatorCommand::StopClients) => self
                 .simulation()
                 .is_none_or(|simulation| simulation.cluster().inspect().workload().is_running()),

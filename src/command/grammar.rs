@@ -198,7 +198,7 @@ named_enum! {
         /// A latency distribution.
         Latency = "a latency (20ms, uniform:1,3, exp:2)",
         /// A slowdown: `10x`.
-        Factor = "how many times slower, from 1x to 10000x (10x, 1.5x)",
+        Factor = "a slowdown from 1x to 10000x (10x, 1.5x)",
         /// The offset of a clock: `+400ms`.
         Offset = "an offset up to 1000 days (+400ms, -2s, 0s)",
         /// The fault of a disk, or `ok`.
@@ -415,6 +415,15 @@ impl Spec {
             usage.push_str(" ..");
         }
         usage
+    }
+
+    /// Returns the syntax without flags, and the example if that is this command alone.
+    pub(crate) fn usage_with_example(&self) -> String {
+        let usage = self.short_usage();
+        if self.example.contains(';') || self.example == self.name {
+            return usage;
+        }
+        format!("{usage}, as in `{}`", self.example)
     }
 
     /// Returns the index in `arguments` for the next word, after `count` arguments have been read.

@@ -82,7 +82,7 @@ impl Args {
         if let Some(missing) = spec.missing(args.arguments.len()) {
             return Err(UsageError::MissingArgument {
                 command: spec.name,
-                usage: spec.short_usage(),
+                usage: spec.usage_with_example(),
                 name: missing.name,
                 commented,
             });
@@ -330,7 +330,7 @@ impl Args {
     pub(super) fn missing(&self, name: &'static str) -> UsageError {
         UsageError::MissingArgument {
             command: self.spec.name,
-            usage: self.spec.short_usage(),
+            usage: self.spec.usage_with_example(),
             name,
             commented: false,
         }
@@ -348,7 +348,6 @@ impl Args {
         let all: Vec<_> = self.arguments.iter().cloned().chain([word]).chain(rest).collect();
         let words: Vec<_> =
             all.iter().map(|bytes| Word { bytes: bytes.clone(), quoted: true }).collect();
-        let usage = self.spec.short_usage();
 
         let hint = match arguments.last().map(|last| last.kind) {
             _ if let Some(line) = suggest::translate(command, &words) => {
@@ -365,9 +364,9 @@ impl Args {
                 )
             }
             Some(ArgKind::Key | ArgKind::Path) => {
-                format!("usage: {usage} (quote a name with spaces)")
+                format!("quote a name with spaces, or see `help {command}`")
             }
-            _ => format!("usage: {usage}"),
+            _ => format!("usage: {}", self.spec.short_usage()),
         };
         UsageError::ExtraArgument { command, typed, hint }
     }

@@ -149,6 +149,7 @@ pub(super) fn clients(args: &mut Args) -> Result<Command, UsageError> {
     }
 
     let load = match (first.as_deref().and_then(count), args.flag("--rate", count)) {
+        (Some(0), None) => return Err(args.invalid(b"0", ArgKind::Clients)),
         (Some(clients), None) => Load::Clients(clients),
         (None, Some(rate)) => Load::Rate(rate),
         (None, None) => Load::Rate(DEFAULT_RATE),

@@ -164,7 +164,10 @@ pub static SPECS: &[Spec] = &[
     command(Data, "ttl", Need::Data, Reads, &[KEY])
         .brief("show the time until a key expires")
         .flags(&[CONSISTENCY, VIA])
-        .summary("Shows the time until a key expires. To set that time, use `put --ttl`.")
+        .summary(
+            "Shows the time until a key expires. To change it, write the key again: with `put \
+             --ttl`, or with a plain `put` to keep it for good.",
+        )
         .example("put apple 1 --ttl 5s; ttl apple")
         .build(|args| {
             Ok(Command::Data(DataCommand::Ttl { key: args.bytes()?, options: args.request() }))
@@ -204,9 +207,9 @@ pub static SPECS: &[Spec] = &[
         .brief("export all keys to a file")
         .flags(&[FILE_FORMAT, CONSISTENCY, VIA])
         .summary(
-            "Writes every key and its value to a new file that `load` can read. Only kvsim's \
-             native format holds TTLs and binary data. Skips the keys of `clients`, which begin \
-             with 'kvsim:client:'.",
+            "Writes every key and its value to a new file that `load` can read, or with `-` to \
+             standard output. Only kvsim's native format holds TTLs and binary data. Skips the \
+             keys of `clients`, which begin with 'kvsim:client:'.",
         )
         .example("dump fruits.tsv")
         .build(dump),
@@ -215,7 +218,8 @@ pub static SPECS: &[Spec] = &[
         .on_engines(OMIT_ARGUMENT)
         .summary(
             "Lists all keys, those with a prefix (`keys user:*`), or those that one node holds. \
-             The keys of `clients`, which begin with 'kvsim:client:', are only counted.",
+             The keys of `clients`, which begin with 'kvsim:client:', are only counted. `dump \
+             -` prints the values too.",
         )
         .example("put apple 1; keys")
         .build(listings::keys),

@@ -526,8 +526,8 @@ fn error_is_printed_once() {
 #[test]
 fn argument_error_has_message_and_hint() {
     for (arguments, hint) in [
-        ("check h.edn", "type it at the prompt"),
-        ("put a", "usage: put KEY VALUE"),
+        ("check h.edn", "or pipe the line into it"),
+        ("put a", "as in `put apple 1`"),
         ("Cargo.toml", "`kvsim run Cargo.toml`"),
         ("run --demo x --data-dir d", "`--help` lists the arguments"),
         ("--node 5", "'--nodes'"),

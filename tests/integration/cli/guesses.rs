@@ -66,6 +66,9 @@ fn guessed_line_is_accepted() {
         ("clients", "stop clients", "clients stop"),
         ("clients", "stop", "clients stop"),
         ("put a 1", "rewind", "back"),
+        ("", "sleep 5", "advance 5s"),
+        ("", "scan 0 MATCH user:*", "keys user:*"),
+        ("", "expire a 5", "help ttl"),
         ("", "kvsim get a", "get a"),
     ] {
         assert_eq!(hint(&format!("{setup}\n{slip}")), format!("did you mean `{meant}`?"));
@@ -81,7 +84,7 @@ fn line_that_would_fail_is_not_offered() {
         ("stop clients", "kill"),
         ("crash node9", "kill"),
         ("exec", "commit"),
-        ("expire a 5", "ttl"),
+        ("network slow", "latency"),
         ("setex a 5", "put"),
     ] {
         assert_eq!(hint(slip), format!("type `help {similar}` to see a similar command"), "{slip}");
@@ -98,7 +101,7 @@ fn usage_hint_fits_the_slip() {
         ("explain put name Alice B Johnson", "quote the value: \"Alice B Johnson\""),
         ("set a 1 EX 5", "did you mean `put a 1 --ttl 5s`?"),
         ("get a b", "use `mget` for several keys, or quote the key"),
-        ("put name", "usage: put KEY VALUE"),
+        ("slow node2", "usage: slow ID .. Nx, as in `slow node2 10x`"),
         ("put a 1 --ttl 5", "usage: put KEY VALUE --ttl D"),
         ("put a 1 --ttl", "see `help put`"),
         ("clients many", "usage: clients [N|stop]"),

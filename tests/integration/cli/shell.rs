@@ -103,7 +103,10 @@ fn read_or_mistake_creates_nothing() {
         ("keys --data-dir typo", 0, "there is no cluster in typo"),
         ("gte a", 2, "`kvsim get KEY`"),
         ("delete a", 2, "`kvsim del KEY ..`"),
-        ("kill node1", 2, "type it at the prompt"),
+        ("kill node1", 2, "type `kill` at the prompt"),
+        ("flushall", 2, "type `clear` at the prompt"),
+        ("get a --json", 2, "`--format json`"),
+        ("--raw get a", 2, "omit it"),
         ("put name Alice Johnson", 2, "quote the value"),
         ("put a 1 --ttl soon", 2, "not a duration"),
     ] {
