@@ -174,7 +174,7 @@ fn founded() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (mut cluster, _) = open(&disk, false).unwrap();
     for key in 0..KEYS {
-        cluster.put(format!("key{key}"), &value(key), &RequestOptions::default()).unwrap();
+        cluster.put(format!("key{key}"), value(key), &RequestOptions::default()).unwrap();
     }
     cluster.advance(Duration::SECOND);
     cluster.close().unwrap();
