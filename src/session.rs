@@ -31,7 +31,7 @@ use self::progress::{Progress, Report};
 use self::save::SaveTarget;
 use self::simulation::Simulation;
 use crate::command::grammar::{
-    FaultCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
+    ArgKind, FaultCommand, HelpSubject, OperatorCommand, SessionCommand, SimulatorCommand,
     TransactionCommand,
 };
 use crate::command::numbers::counted_keys;
@@ -246,10 +246,12 @@ impl dyn Session + '_ {
                 .is_none_or(|simulation| simulation.cluster().inspect().workload().is_running()),
             _ => {
                 let nodes = self.backend().node_names();
-                let accepts_groups = command.accepts_zones();
+                let accepts_zones = command.accepts_zones();
                 command.nodes_mut().into_iter().all(|name| {
                     let is_role = name.starts_with('@');
-                    nodes.contains(name) || is_role || accepts_groups && node_list::is_group(name)
+                    let is_zone = accepts_zones && node_list::zone_named_by(name).is_some();
+                    let is_all = spec.takes(ArgKind::Nodes) && name == node_list::ALL;
+                    nodes.contains(name) || is_role || is_zone || is_all
                 })
             }
         }

@@ -28,7 +28,8 @@ use super::response::{
 };
 use super::settings::{Override, SETTINGS};
 use super::{
-    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, faults, transaction,
+    Command, CommandBackend, CommandError, Hints, Response, UsageError, bulk, escape, faults,
+    transaction,
 };
 
 /// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show
@@ -129,7 +130,8 @@ fn dispatch(
 
 /// Returns the error for `keys WORD` if the word is no node. It is probably meant as a prefix.
 fn not_a_node(name: String) -> Diagnostic {
-    let hint = format!("use `keys {name}*` for the keys with this prefix, or see `nodes`");
+    let prefix = escape::word(format!("{name}*").as_bytes());
+    let hint = format!("use `keys {prefix}` for this prefix, or `keys` for all keys");
     Error::UnknownNode { label: name, known: Vec::new() }.diagnostic().hint(hint)
 }
 

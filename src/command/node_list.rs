@@ -110,11 +110,6 @@ fn is_wrong_state(error: &Error) -> bool {
     )
 }
 
-/// Returns true if `word` stands for a group of nodes.
-pub(crate) fn is_group(word: &str) -> bool {
-    word.eq_ignore_ascii_case(ALL) || zone_named_by(word).is_some()
-}
-
 /// Returns the zone that `word` names, if it has the form `zone:Z`. No node's name has a colon.
 pub(crate) fn zone_named_by(word: &str) -> Option<String> {
     word.to_ascii_lowercase().strip_prefix("zone:").map(str::to_owned)

@@ -38,6 +38,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("explain", &["trace", "tracing", "why"]),
     ("kill", &["stop", "crash", "shutdown", "fail"]),
     ("restart", &["start", "boot", "up", "revive"]),
+    ("resume", &["unpause", "continue"]),
     ("partition", &["split", "cut", "isolate"]),
     ("heal", &["fix", "mend", "reconnect"]),
     ("advance", &["sleep", "tick"]),

@@ -58,6 +58,7 @@ fn guessed_line_is_accepted() {
     for (setup, slip, meant) in [
         ("", "crash node1,node2", "kill node1,node2"),
         ("kill node1", "start all", "restart all"),
+        ("pause node1", "unpause all", "resume all"),
         ("", "list nodes", "nodes"),
         ("", "ls user:*", "keys user:*"),
         ("", "add node node4", "addnode node4"),
@@ -83,6 +84,7 @@ fn line_that_would_fail_is_not_offered() {
         ("stop", "kill"),
         ("stop clients", "kill"),
         ("crash node9", "kill"),
+        ("isolate all", "partition"),
         ("exec", "commit"),
         ("network slow", "latency"),
         ("setex a 5", "put"),
