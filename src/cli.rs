@@ -192,8 +192,10 @@ fn with_hint(error: clap::Error, arguments: &[OsString]) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string);
     let (problem, hint) = if let Some(word) = context(ContextKind::InvalidSubcommand) {
         (format!("unknown subcommand '{word}'"), subcommand_hint(&word, arguments))
-    } else if let Some(flag) = context(ContextKind::InvalidArg) {
-        (format!("unknown flag '{flag}'"), flag_hint(&flag))
+    } else if error.kind() == ErrorKind::UnknownArgument
+        && let Some(flag) = context(ContextKind::InvalidArg)
+    {
+        (format!("unknown flag '{flag}'"), flag_hint(&flag, arguments))
     } else {
         return error;
     };
@@ -224,12 +226,13 @@ fn subcommand_hint(unknown: &str, arguments: &[OsString]) -> Option<String> {
     })
 }
 
-/// Returns the hint for a flag of redis-cli or sqlite3.
-fn flag_hint(flag: &str) -> Option<String> {
+fn flag_hint(flag: &str, arguments: &[OsString]) -> Option<String> {
     match flag {
+        // These are flags of redis-cli.
         "--json" => Some("use `--format json`".to_owned()),
         "--raw" => Some("omit it, because a pipe gets the value as it is".to_owned()),
-        _ => None,
+        // clap would advise to pass the flag as a value, and `del` would take it for a key.
+        _ => Some(format!("see `kvsim help {}`", keys::find(arguments.get(1)?.to_str()?)?.name)),
     }
 }
 

@@ -269,10 +269,11 @@ impl Repl {
 
     /// Runs the prompt or the script of `options`, and closes the cluster.
     pub(crate) fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+        if let LineSource::Shell(line) = &options.input {
+            return shell::run(self, line);
+        }
         let status = if options.is_interactive() {
             prompt::run(&mut self)
-        } else if let LineSource::Shell(line) = &options.input {
-            shell::run(&mut self, line)
         } else {
             let handles_ctrl_c = true;
             self.run_script(options, handles_ctrl_c)

@@ -91,7 +91,7 @@ fn add_arguments(subcommand: Command) -> Command {
     let subcommand = setting_flags::add(subcommand, |setting| {
         spec.flag(&format!("--{}", setting.name)).is_none()
     });
-    Flags::augment_args(subcommand).about(spec.summary).override_help(help_text(spec))
+    Flags::augment_args(subcommand).long_about(spec.summary).override_help(help_text(spec))
 }
 
 fn flag(flag: &'static Flag) -> Arg {

@@ -39,6 +39,7 @@ pub(super) fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
+    let settings = &EngineSettings { only_reads: options.only_reads, ..settings.clone() };
     let (repl, _) = open_session(options, options.printer(), || connect(url, settings))?;
     repl.run(options)
 }
@@ -182,7 +183,7 @@ fn open_session(
     };
     notes.extend(ignored_settings(&options.simulation.given, &cluster));
     let suggestions = if options.is_interactive() { Some(suggestions) } else { None };
-    let opening = if options.has_banner() { opening } else { Vec::new() };
+    let opening = if options.is_shell_command() { Vec::new() } else { opening };
     output.greet(&opening, &notes, suggestions);
 
     let version = cluster.version.clone();

@@ -242,6 +242,7 @@ impl SharedFlags {
             write: self.settings.if_given("write", levels.write),
             timeout,
             options: self.engines.set.clone(),
+            only_reads: false,
             room: self.connection.room,
         }
     }

@@ -3,9 +3,11 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::prose::first_names;
-use kvsim_core::types::{Level, Levels};
+use kvsim_core::types::{Duration, Level, Levels};
 use kvsim_sim::api::zone_layout::zone_sizes;
 use kvsim_sim::api::{Error, OpenReport};
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
@@ -42,7 +44,8 @@ pub fn simulated(
     let spinner = Spinner::start("opening");
     let data_dir = match directory {
         Some(path) => {
-            let lock = LockedDir::lock(path).map_err(Error::from)?;
+            let timeout = if options.is_shell_command() { LOCK_WAIT } else { Duration::ZERO };
+            let lock = lock(path, timeout).map_err(Error::from)?;
             Some(DataDir::new(path, lock).map_err(Error::from)?)
         }
         None => None,
@@ -70,13 +73,27 @@ pub fn simulated(
     if options.is_interactive() {
         let banner = banner(cluster, &names, &report, directory);
         output.greet(&banner, &report.notes, Some(suggestions(&names)));
-    } else if options.has_banner() {
-        output.greet(&[opening(cluster, &report, directory)], &report.notes, None);
-    } else {
+    } else if options.is_shell_command() {
         output.greet(&[], &report.notes, None);
+    } else {
+        output.greet(&[opening(cluster, &report, directory)], &report.notes, None);
     }
 
     Ok(Repl::new(Box::new(simulation), output, target, options))
+}
+
+/// Locks a data directory, and waits up to `timeout` for another process to release it.
+#[expect(clippy::disallowed_methods, reason = "only asking again can find out when a lock is free")]
+fn lock(path: &Path, timeout: Duration) -> Result<LockedDir, StorageError> {
+    let clock = MonotonicClock::start();
+    loop {
+        match LockedDir::lock(path) {
+            Err(StorageError::InUse { .. }) if clock.elapsed() < timeout => {
+                std::thread::sleep(LOCK_POLL.into())
+            }
+            result => return result,
+        }
+    }
 }
 
 fn is_missing_or_empty(directory: &Path) -> bool {
@@ -209,6 +226,9 @@ fn suggestions(names: &[String]) -> String {
 }
 
 const MAX_NAMED_NODES: usize = 8;
+/// Commands from the shell may run side by side, and each holds the lock for a moment.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+const LOCK_POLL: Duration = Duration::from_millis(10);
 
 #[cfg(test)]
 mod tests;

@@ -37,9 +37,9 @@ impl SessionOptions {
             || matches!(self.input, LineSource::Standard) && is_on_terminal()
     }
 
-    /// Returns false for a command from the shell, whose output begins with its result.
-    pub(crate) fn has_banner(&self) -> bool {
-        !matches!(self.input, LineSource::Shell(_))
+    /// Returns true for a single command from the shell.
+    pub(crate) fn is_shell_command(&self) -> bool {
+        matches!(self.input, LineSource::Shell(_))
     }
 
     pub(crate) fn printer(&self) -> Printer {

@@ -153,7 +153,7 @@ impl Printer {
 
     /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line
     /// boundary.
-    pub(super) fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(buffer) = &mut self.buffer
             && buffer.len() + bytes.len() <= PART_BYTES
         {

@@ -3,25 +3,39 @@
 //! A terminal gets the same output as the prompt. A pipe gets only the result of a read, so that
 //! `$(kvsim get apple)` is the value.
 
-use std::io;
+use std::io::{self, Write};
+
+use kvsim_core::types::ErrorCode;
 
 use super::driver::Driver;
+use super::standalone::status_after;
 use super::{Flow, OutputFormat, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::numbers::duration_literal;
 use crate::command::render::text;
 use crate::command::response::PutResponse;
 use crate::command::{CommandResult, Response};
 
-/// Runs the command, and returns the exit status.
-pub fn run(repl: &mut Repl, line: &str) -> Result<SessionStatus, ReplError> {
+/// Runs the command, closes the cluster, and returns the exit status.
+pub fn run(mut repl: Repl, line: &str) -> Result<SessionStatus, ReplError> {
     signal::install(&repl.console.interrupt, None);
-    let mut shell = Shell { status: SessionStatus::Done };
-    let flow = repl.run_line(line.as_bytes(), &mut shell)?;
-    Ok(if flow == Flow::Interrupted { SessionStatus::Interrupted } else { shell.status })
+    let mut shell = Shell { status: SessionStatus::Done, piped: Vec::new() };
+    let status = match repl.run_line(line.as_bytes(), &mut shell) {
+        Ok(Flow::Interrupted) => Ok(SessionStatus::Interrupted),
+        Ok(_) => Ok(shell.status),
+        Err(error) => Err(error.into()),
+    };
+    let status = repl.end(status)?;
+
+    // The directory is unlocked now, because the reader may need it: `kvsim keys | xargs ..`.
+    let mut stdout = io::stdout();
+    status_after(stdout.write_all(&shell.piped).and_then(|()| stdout.flush()))?;
+    Ok(status)
 }
 
 struct Shell {
     status: SessionStatus,
+    /// The result for a pipe.
+    piped: Vec<u8>,
 }
 
 impl Driver for Shell {
@@ -35,6 +49,7 @@ impl Driver for Shell {
             Ok(response) if !response.ok() => SessionStatus::Failed,
             Ok(response) if misses_key(response) => SessionStatus::MissingKey,
             Ok(_) => SessionStatus::Done,
+            Err(error) if error.code() == Some(ErrorCode::Usage) => SessionStatus::WrongArguments,
             Err(_) => SessionStatus::Failed,
         };
         let Ok(response) = result else { return output.result(name, result, None) };
@@ -42,7 +57,7 @@ impl Driver for Shell {
         let is_piped_text = output.format == OutputFormat::Text && !output.style().terminal;
         match text::result_only(name.unwrap_or_default(), response) {
             Some(bytes) if is_piped_text => {
-                output.write_answer(&bytes)?;
+                self.piped = bytes;
                 for note in response.notes() {
                     output.note(note);
                 }
@@ -52,8 +67,8 @@ impl Driver for Shell {
 
         if let Some(PutResponse { ttl: Some(ttl), .. }) = first_put(response) {
             output.note(&format!(
-                "virtual time stands still between calls, so run `advance {}` at the prompt to \
-                 let the key expire",
+                "virtual time stands still between calls, and a call takes only milliseconds of \
+                 it, so run `advance {}` at the prompt to let the key expire",
                 duration_literal(*ttl)
             ));
         }

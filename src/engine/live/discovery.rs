@@ -33,6 +33,8 @@ pub(crate) enum UndecidedPeers {
     Join,
     /// Leaves them undecided, as `--connect` does.
     LeaveOut,
+    /// Does not even let one of them found a cluster, because the client only reads.
+    Ignore,
 }
 
 impl LiveClient {
@@ -216,7 +218,8 @@ impl Survey {
             let nodes: Vec<NodeAddr> = self.peers.iter().map(|peer| peer.node.clone()).collect();
             unanswered(
                 format!("no reachable node has joined a ring (tried {})", addresses(&nodes)),
-                "wait until they have joined, or connect to other nodes",
+                "form a cluster with `kvsim client`, wait until they have joined, or connect to \
+                 other nodes",
             )
         })
     }
@@ -264,7 +267,9 @@ impl Formation {
         // A node that is leaving or stopping may soon be gone, so prefer one that is up.
         let members = survey.peers.iter().filter(|peer| peer.status.cluster.is_some());
         let decision = match members.min_by_key(|peer| peer.status.state != NodeState::Up) {
-            None if self.told.is_empty() => Decision::Found,
+            None if self.told.is_empty() && self.undecided != UndecidedPeers::Ignore => {
+                Decision::Found
+            }
             Some(Peer { node, status, .. }) if self.undecided == UndecidedPeers::Join => {
                 Decision::Join { contact: node.address.clone(), cluster: status.cluster }
             }

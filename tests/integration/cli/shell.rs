@@ -1,7 +1,9 @@
 //! The commands on keys from the shell: `kvsim put apple red`, `$(kvsim get apple)`.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use tempfile::{TempDir, tempdir};
 
@@ -56,7 +58,7 @@ fn pipe_gets_only_the_result() {
         assert_eq!(read(&directory, line), (output.to_owned(), code), "{line}");
     }
     assert_eq!(shell(directory.path(), &["incr", "n", "-7"]).0, "-2\n");
-    assert_eq!(read(&directory, "mget n b").1, 4);
+    assert_eq!(read(&directory, "mget n b a"), ("-2\n\n-1\n".to_owned(), 4));
 
     let (missing, code) = read(&directory, "--format json get b");
     assert_eq!((&parsed(&missing)["ok"], code), (&true.into(), 4));
@@ -106,6 +108,7 @@ fn read_or_mistake_creates_nothing() {
         ("kill node1", 2, "type `kill` at the prompt"),
         ("flushall", 2, "type `clear` at the prompt"),
         ("get a --json", 2, "`--format json`"),
+        ("del a --ttl 1", 2, "see `kvsim help del`"),
         ("--raw get a", 2, "omit it"),
         ("put name Alice Johnson", 2, "quote the value"),
         ("put a 1 --ttl soon", 2, "not a duration"),
@@ -125,7 +128,7 @@ fn ttl_says_that_time_stands_still() {
     let directory = after(&[]);
     for command in ["put", "mput"] {
         let (_, notes, _) = shell(directory.path(), &[command, "a", "1", "--ttl", "5s"]);
-        assert!(notes.contains("stands still between calls, so run `advance 5s`"), "{notes}");
+        assert!(notes.contains("stands still between calls"), "{notes}");
     }
     assert!(read(&directory, "ttl a").0.starts_with("4.9"));
 
@@ -136,8 +139,37 @@ fn ttl_says_that_time_stands_still() {
 #[test]
 fn remove_does_not_take_a_node_for_a_key() {
     let directory = after(&["put node2 x"]);
-    assert_eq!(shell(directory.path(), &["remove", "node2"]).2, 1);
+    assert_eq!(shell(directory.path(), &["remove", "node2"]).2, 2);
     assert_eq!(read(&directory, "get node2").0, "x\n");
+}
+
+#[test]
+fn calls_side_by_side_take_turns() {
+    let directory = after(&["put n 0"]);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| kvsim(directory.path()).args(["incr", "n"]).assert().success());
+        }
+    });
+    assert_eq!(read(&directory, "get n").0, "4\n");
+}
+
+/// The list is longer than a pipe holds, so `keys` is still writing it when `get` starts.
+#[test]
+fn reader_of_a_result_can_use_the_directory() {
+    let long_key = |number: u32| format!("{number:01000}");
+    let pairs: Vec<String> = (0..100).map(|number| format!("{} x", long_key(number))).collect();
+    let directory = after(&[]);
+    kvsim(directory.path()).write_stdin(format!("mput {}", pairs.join(" "))).assert().success();
+
+    let mut keys = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    keys.args(["keys", "--data-dir", "kvsim-data"]).current_dir(directory.path());
+    let mut keys = keys.stdout(Stdio::piped()).spawn().expect("the program");
+    let mut lines = BufReader::new(keys.stdout.take().expect("a pipe")).lines();
+    let first = lines.next().expect("a key").expect("text");
+    assert_eq!(read(&directory, &format!("get {first}")).0, "x\n");
+    assert_eq!(lines.count(), 99);
+    assert!(keys.wait().expect("its end").success());
 }
 
 #[test]

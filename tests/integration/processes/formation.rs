@@ -345,6 +345,16 @@ fn connect_flag_makes_no_node_join() {
     assert_undecided(&world, nodes[1]);
 }
 
+#[test]
+fn read_from_the_shell_founds_no_cluster() {
+    let mut world = World::new();
+    let nodes = world.undecided(1);
+    let url = format!("kvsim://{}", peers(&nodes));
+
+    cli::kvsim(&std::env::temp_dir()).args(["get", "a", "--connect", &url]).assert().code(1);
+    assert_undecided(&world, nodes[0]);
+}
+
 /// Each round kills the client and some of the nodes, at a random time after the founding begins.
 #[test]
 #[ignore = "slow"]
