@@ -63,8 +63,9 @@ fn every_command_parses_with_all_arguments() {
 
     for spec in SPECS {
         for name in spec.names() {
-            // Only one node joins at a time; a side follows a separator.
-            let more = if matches!(spec.name, "plan" | "partition") { 0 } else { 2 * spec.repeats };
+            // One node joins at a time, a side follows a separator, and a condition has one key.
+            let takes_one = matches!(spec.name, "plan" | "partition" | "del");
+            let more = if takes_one { 0 } else { 2 * spec.repeats };
             let mut line = name.to_uppercase();
             for argument in (0..spec.arguments.len() + more)
                 .map(|taken| spec.arguments[spec.argument_index(taken)])
@@ -181,7 +182,7 @@ fn only_the_last_arguments_repeat() {
     assert!(error("plan addnode a b").contains("`plan` does not take 'b'"));
     assert!(error("mput a 1 b").contains("`mput` needs VALUE"));
     assert!(error("mput").contains("`mput` needs KEY"));
-    assert!(error("kill a b").contains("`kill` does not take 'b'"));
+    assert!(error("get a b").contains("`get` does not take 'b'"));
 }
 
 #[test]

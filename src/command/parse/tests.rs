@@ -202,7 +202,7 @@ fn suggested_line_parses() {
         ("setnx a 'b c'", "put a \"b c\" --if-absent"),
         ("setex a 10 b", "put a b --ttl 10s"),
         ("mset a 1 b 2", "mput a 1 b 2"),
-        ("scan 0", "keys"),
+        ("scan 0 match a", "keys a"),
         ("dbsize", "count"),
         ("info memory", "stats"),
         ("flushall", "clear --data"),

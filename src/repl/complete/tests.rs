@@ -141,7 +141,7 @@ fn hint_shows_remaining_arguments() {
     assert_eq!(hint("put a "), Some("VALUE".to_owned()));
     assert_eq!(hint("put a 1 "), None);
     assert_eq!(hint("put a"), None);
-    assert_eq!(hint("keys "), Some("[NODE]".to_owned()));
+    assert_eq!(hint("keys "), Some("[PREFIX*|NODE]".to_owned()));
     assert_eq!(hint("mput a 1 "), Some("KEY VALUE".to_owned()));
     assert_eq!(hint(""), None);
 }
