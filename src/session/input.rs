@@ -5,8 +5,8 @@
 //! it may be a step of a transaction. In `begin; putt a 1; put b 2; commit`, `b` must not be
 //! written without `a`. So the [`LostStep`] *spoils* the transaction, which then cannot commit.
 //!
-//! A failed `begin` opens a spoiled transaction for the same reason, even if it is misspelt. Only an
-//! unknown word that a person has typed alone does not: they see the error before they go on.
+//! A failed `begin` opens a spoiled transaction for the same reason, even if it is misspelt. Only
+//! an unknown word that a person has typed alone does not: they see the error before they go on.
 
 use kvsim_core::types::ErrorCode;
 use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
