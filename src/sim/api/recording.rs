@@ -8,6 +8,7 @@
 //! `src/page/web/src/events.ts`, from the types here.
 
 mod placement;
+mod present;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember};
 pub(crate) use self::placement::{SampleChange, content_id};
+pub use self::present::{Pulse, PulseMessage, TrafficSecond};
 use kvsim_core::node::Node;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::topology::{Stage, Topology};

@@ -95,7 +95,7 @@ pub struct WorkloadRequest {
     has_just_read: bool,
     /// Under [`Preset::Counter`], the number that this get has returned.
     counter: i64,
-    arrived: Duration,
+    pub(crate) arrived: Duration,
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,

@@ -25,7 +25,7 @@ use super::observers::{Observer, Observers};
 use super::replies::Replies;
 use super::{EventKind, WorkloadState, availability};
 use crate::api::balance::{BalanceInput, BalanceOptions, BalanceReport};
-use crate::api::recording::Recording;
+use crate::api::recording::{Recording, TrafficSecond};
 use crate::api::summary::{copies_by_node, down_note, outage_note};
 use crate::api::zone_layout::zone_sizes;
 use crate::api::{
@@ -520,6 +520,13 @@ impl<'a> Inspector<'a> {
         let empty = Recorder::default();
         let recorder = self.observers.recorder.as_deref().unwrap_or(&empty);
         recorder.recording(self.world, title, self.event_hash())
+    }
+
+    /// Returns what simulated clients saw in each of the last 30 whole seconds, the oldest first.
+    /// It is empty unless `start_recording` was called.
+    pub fn traffic(&self) -> Vec<TrafficSecond> {
+        let Some(recorder) = &self.observers.recorder else { return Vec::new() };
+        recorder.traffic.last_seconds(self.world.now)
     }
 
     /// Returns the [`Observer`] that was attached from outside, such as a test's checker.

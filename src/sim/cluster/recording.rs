@@ -5,7 +5,7 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, Time};
 
 use super::observers::Observers;
-use crate::api::recording::RecordedEvent;
+use crate::api::recording::{Pulse, RecordedEvent};
 use crate::api::{Error, Explanation, OpReport};
 use crate::record::recorder::Recorder;
 use crate::record::storage::StorageTracer;
@@ -50,6 +50,18 @@ impl Records<'_> {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.amend_narration(event);
         }
+    }
+
+    /// Starts to sample messages for a [`Pulse`], if the cluster is recording.
+    pub fn begin_pulse(&mut self) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.begin_pulse();
+        }
+    }
+
+    /// Returns the pulse since [`Records::begin_pulse`], if one has begun.
+    pub fn end_pulse(&mut self) -> Option<Pulse> {
+        self.observers.recorder.as_mut()?.end_pulse(self.world)
     }
 
     /// Traces the cache lookups and WAL appends of a request that has just started, for its

@@ -94,6 +94,11 @@ impl WorkloadState {
         self.running.is_some()
     }
 
+    /// Returns the load of the running clients, or `None` if there are none.
+    pub fn load(&self) -> Option<Load> {
+        Some(self.running.as_ref()?.workload.options.load)
+    }
+
     /// Returns the latest time at which the running clients begin a request. Returns `None` if
     /// there are none, or if they run until they are stopped.
     pub fn end(&self) -> Option<Time> {
@@ -274,7 +279,7 @@ impl WorkloadState {
         };
 
         let to_send = key.map(|key| KeyRequest { key, action, options }).map_err(Error::from);
-        Some((Attempt { request, travel }, to_send))
+        Some((Attempt { request, node, travel }, to_send))
     }
 
     /// Notes that the cluster has accepted or refused an attempt.
@@ -291,6 +296,11 @@ impl WorkloadState {
                 clients.waiting.insert(id, attempt);
             }
             Err(error) => {
+                if let Some(recorder) = &mut observers.recorder
+                    && let Some(node) = attempt.node
+                {
+                    recorder.on_refusal(node);
+                }
                 // A refusal is an immediate answer. The pause takes the place of the round trip.
                 let attempt = Attempt { travel: PAUSE_AFTER_REFUSAL, ..attempt };
                 clients.end_attempt(world, observers, attempt, Err(&error), world.now);
@@ -420,6 +430,8 @@ struct SimulatedClients {
 #[derive(Debug)]
 pub(super) struct Attempt {
     request: WorkloadRequest,
+    /// The coordinator that the client has chosen, if any node was serving.
+    node: Option<NodeId>,
     /// The network time from the client to the coordinator and back.
     travel: Duration,
 }
@@ -509,7 +521,7 @@ impl SimulatedClients {
         &mut self,
         world: &mut World,
         observers: &mut Observers,
-        Attempt { request, travel }: Attempt,
+        Attempt { request, travel, .. }: Attempt,
         answer: Result<&OpReport, &Error>,
         began: Time,
     ) {
@@ -517,11 +529,13 @@ impl SimulatedClients {
         let answered_at = world.now + travel.max(Duration::from_micros(1));
         let elapsed = (world.now + travel).since(self.workload.started);
         let status = request.status_after(answer);
+        let took = elapsed - request.arrived;
         let retry = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
         if retry.is_none()
             && let Some(recorder) = &mut observers.recorder
         {
             recorder.count_request(world, status);
+            recorder.traffic.add(world.now, status, took);
         }
 
         // Only a closed loop sends a new request after an answer. Any load may retry.

@@ -19,16 +19,21 @@
 //!
 //! This file handles messages and changes of state. [`Recorder`] has further methods in
 //! [operations] (client operations and their anomalies) and [keys] (the versions on each replica).
+//!
+//! The tape samples the whole session, so it has ever less of the present. A live page gets that
+//! from [pulse] and [traffic], which keep nothing for long.
 
 mod caches;
 mod held;
 mod keys;
 pub(crate) mod logs;
 mod operations;
+mod pulse;
 pub(crate) mod sample;
 mod series;
 pub(crate) mod state;
 mod tape;
+mod traffic;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -45,13 +50,15 @@ use self::held::HeldVersions;
 use self::keys::{PendingWrite, TypedKeys};
 use self::logs::LogRecorder;
 use self::operations::TYPED_PER_COMMAND;
+use self::pulse::PulseSampler;
 use self::sample::KeySampler;
 use self::state::StateRecorder;
 use self::tape::{GroupId, Pool, Tape};
+use self::traffic::Traffic;
 use crate::api::movement::MoveTracker;
 use crate::api::recording::{
-    AsText, MarkKind, Movement, RecordedEvent, Recording, RecordingHeader, ShortKey, TimedEvent,
-    content_id,
+    AsText, MarkKind, Movement, Pulse, RecordedEvent, Recording, RecordingHeader, ShortKey,
+    TimedEvent, content_id,
 };
 use crate::api::stats::OpStatus;
 use crate::api::{AnomalyCounts, RingChangeReport};
@@ -88,6 +95,9 @@ pub(crate) struct Recorder {
     held_versions: HeldVersions,
     /// The numbers of anomalies that the recording has counted so far.
     anomalies: AnomalyCounts,
+    /// Present during a pulse.
+    pulse: Option<PulseSampler>,
+    pub(crate) traffic: Traffic,
 }
 
 /// What the recorder carries from one observation to a later one. The observations of one step of
@@ -169,6 +179,14 @@ impl Recorder {
             only_counted: self.tape.only_counted(),
         };
         Recording { header, events }
+    }
+
+    pub fn begin_pulse(&mut self) {
+        self.pulse = Some(PulseSampler::default());
+    }
+
+    pub fn end_pulse(&mut self, world: &World) -> Option<Pulse> {
+        Some(self.pulse.take()?.finish(world))
     }
 
     /// Notes that a setting has changed, which may have fsynced WALs or emptied caches.
@@ -505,6 +523,10 @@ impl Recorder {
 
     /// Records that a message has arrived or is lost, if its sending is recorded.
     fn on_arrive(&mut self, world: &World, envelope: &Envelope, number: u64, fate: &'static str) {
+        if let Some(pulse) = &mut self.pulse {
+            pulse.on_arrive(envelope, number, fate);
+        }
+
         let id = self.message_id(number);
         let group = GroupId::for_message(id, operation_of(envelope));
         if self.tape.has_message(group, id) {

@@ -12,6 +12,10 @@ export type OperationStart = { op: number, node: string, what: 'put' | 'get' | '
 
 export type PlotImage = { title: string, svg: string };
 
+export type Pulse = { virtual_us: number, messages: Array<PulseMessage>, loads: { [key in string]: number }, queues: { [key in string]: number } };
+
+export type PulseMessage = { from?: string, to?: string, what: string, fate: 'delivered' | 'dropped' | 'cut' };
+
 export type QuizQuestion = { text: string, choices: Array<string>, correct: number, why: string };
 
 export type Recording = { events: Array<TimedEvent>, title: string, seed?: string, event_hash?: string, virtual_us: number, only_counted: number };
@@ -56,3 +60,5 @@ export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: st
   | { "type": "hint", node: string, target: string, key: string, what: string }
   | { "type": "mark", kind: MarkKind, text: string, key?: string, ops: Array<number> }
   | { "type": "counts", ms: number, ok: number, failed: number, indeterminate?: number, stale: number, conflict?: number, lost: number });
+
+export type TrafficSecond = { ok: number, errors: number, p99_us?: number };

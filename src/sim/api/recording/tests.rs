@@ -21,5 +21,5 @@ impl<T> TS for AsText<T> {
 #[test]
 fn page_types_are_up_to_date() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../page/web/src/events.ts");
-    typescript::assert_up_to_date::<(Recording, RecordingHeader)>(path, "");
+    typescript::assert_up_to_date::<(Recording, RecordingHeader, Pulse, TrafficSecond)>(path, "");
 }

@@ -6,7 +6,7 @@
 
 use kvsim_core::node::ClientOp;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, KeyChange, Version, escape};
+use kvsim_core::types::{Key, KeyChange, NodeId, Version, escape};
 
 use super::tape::{GroupId, Pool};
 use super::{Allowance, Recorder, key_text};
@@ -49,6 +49,9 @@ impl Recorder {
         let OperationId(op) = id;
         let request = &client.request;
         let key = &request.key;
+        if let Some(pulse) = &mut self.pulse {
+            pulse.on_request(op, client.coordinator);
+        }
 
         // Background operations are not counted when they end. A simulated client counts a request
         // itself, after its last attempt. A preload's burst would dwarf the run on the timeline.
@@ -111,12 +114,26 @@ impl Recorder {
         answer: &Result<OpReport, Error>,
         checker: &AckHistory,
     ) {
+        // A dead coordinator sends nothing: its client has given up.
+        if let Some(pulse) = &mut self.pulse
+            && !world.hosts.is_down(client.coordinator)
+        {
+            pulse.on_reply(op, client.coordinator, answer.is_ok());
+        }
+
         self.on_end(world, op, answer);
         self.mark_stale_or_failed(world, op, &client.request.key, answer);
         if let Some(hidden_by) = self.count_anomalies(world, checker) {
             self.mark_hidden_write(world, op, hidden_by, checker);
         }
         self.key_sampler.on_answer(world, client, OpStatus::from_result(answer));
+    }
+
+    /// Notes that `node` has refused the request of a simulated client at once.
+    pub fn on_refusal(&mut self, node: NodeId) {
+        if let Some(pulse) = &mut self.pulse {
+            pulse.on_refusal(node);
+        }
     }
 
     /// Records the end of an operation, and counts it unless it is a background operation.
