@@ -5,7 +5,8 @@
 //! Chromium.
 //!
 //! [`html`] embeds a [`PageData`] in that build. A saved page has all its data there. The live page
-//! of `kvsim ui` then follows its session through [`LiveState::update`].
+//! of `kvsim ui` then follows its session through [`LiveState::update`], and shows the present
+//! through [`pulse_event`].
 //!
 //! The page never computes key placement. It displays SVG drawings that are made here, the
 //! [`layers`]. `save FILE.svg` uses the same drawings.
@@ -20,7 +21,9 @@ pub mod svg;
 use std::collections::BTreeMap;
 
 use kvsim_core::types::escape;
-use kvsim_sim::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
+use kvsim_sim::api::recording::{
+    PlotImage, Pulse, Recording, RecordingHeader, TimedEvent, TrafficSecond,
+};
 use kvsim_sim::history::{RecordedHistory, Verdict};
 use serde::Serialize;
 
@@ -47,7 +50,7 @@ pub enum PageData<'a> {
     Live {
         /// The built-in lessons.
         lessons: &'a [ListedLesson],
-        /// The command that kvsim itself runs first in a new session. The page offers its scenarios
+        /// The line that kvsim itself runs first in a new session. The page offers its scenarios
         /// as long as no other command has run.
         opening: &'a str,
         /// The values at which each of the ring's sliders stops, by the name of its setting.
@@ -196,6 +199,17 @@ pub struct Controls {
     pub can_undo: bool,
     /// True if `back` has a change to undo.
     pub can_go_back: bool,
+    /// The number of inputs that could have changed the session. It tells the page that an update
+    /// is the result of its input, and not just of passing time.
+    pub inputs: u64,
+    /// True if the last of them was a line for the past that only looked, and so ran in the present.
+    pub has_only_looked: bool,
+    /// The requests per second that the running clients send, unless they wait for responses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_rate: Option<usize>,
+    /// What the clients saw in each of the last seconds, the oldest first.
+    #[cfg_attr(test, ts(type = "Array<TrafficSecond>"))]
+    pub traffic: Vec<TrafficSecond>,
 }
 
 /// A server-sent event: the page keeps its first `keep` events, and `events` replaces the rest.
@@ -223,6 +237,11 @@ impl LiveState {
         let update = Update { header, keep, events: &events[keep..], controls: &self.controls };
         format!("data: {}\n\n", json(&update))
     }
+}
+
+/// Returns the server-sent event that carries a pulse.
+pub fn pulse_event(pulse: &Pulse) -> String {
+    format!("event: pulse\ndata: {}\n\n", json(pulse))
 }
 
 /// Returns JSON that is safe to print.

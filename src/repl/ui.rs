@@ -2,7 +2,10 @@
 //!
 //! The [`UiServer`] runs on other threads, and queues the page's inputs. This thread owns the
 //! session: it handles one input at a time, lets virtual time pass between inputs, and publishes
-//! the new state after each change.
+//! the new state after each input.
+//!
+//! Time passes in *ticks*, and only while a page is watching. Each tick sends a small [`Pulse`]. The
+//! state is much larger, and the page has to rebuild its model from it, so it follows less often.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -11,6 +14,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::Load;
+use kvsim_sim::api::recording::Pulse;
 use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
@@ -19,21 +24,22 @@ use super::lessons::{self, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
+    SimulationOptions,
 };
 use crate::command::grammar::SessionCommand;
-use crate::command::{Command, CommandError, ParsedCommand, files, settings};
+use crate::command::{Command, CommandError, Effect, ParsedCommand, files, settings};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 use crate::session::Session;
-use crate::session::input::LostStep;
+use crate::session::input::{LostStep, parse_typed};
 use crate::session::progress::NoProgress;
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.
 ///
 /// If `options` names an input file, that file runs first. Without a file or a data directory, the
-/// session starts with a few keys and, by default, a small number of virtual nodes.
+/// session starts with time running, a few keys, and clients that read them.
 pub(crate) fn run_ui(
     options: &SessionOptions,
     port: u16,
@@ -41,8 +47,12 @@ pub(crate) fn run_ui(
 ) -> Result<SessionStatus, ReplError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
-        if !options.simulation.given.has("vnodes") {
-            options.simulation.config.vnodes = OPENING_VNODES;
+        let SimulationOptions { config, given, .. } = &mut options.simulation;
+        if !given.has("nodes") {
+            config.nodes = config.zones.closest_size(OPENING_NODES);
+        }
+        if !given.has("vnodes") {
+            config.vnodes = OPENING_VNODES;
         }
         options.input = LineSource::Text(OPENING.to_owned());
     }
@@ -72,8 +82,11 @@ fn serve(
     // From here on the page shows the responses, which it takes from the recording.
     repl.console.set_output(Printer::silent());
     let mut panel = Panel::default();
-    if let LineSource::Text(line) = input {
+    if let LineSource::Text(line) = input
+        && line == OPENING
+    {
         repl.run_typed(line.as_bytes(), &mut panel)?;
+        panel.speed = 1.0;
     }
     page.publish(repl, &panel);
 
@@ -90,7 +103,10 @@ fn serve(
     };
     terminal.notice(&format!("{hint}. Press Ctrl-C to stop."));
 
-    Ok(page.handle_inputs(repl, &mut panel)?)
+    page.handle_inputs(repl, &mut panel)?;
+    // Like all other responses, the report of the clients does not belong on the terminal.
+    repl.console.stop_clients(&mut *repl.session, &mut panel);
+    Ok(())
 }
 
 /// Opens a file that redirects to `url`, and returns that file. The URL itself must not be an
@@ -149,6 +165,7 @@ impl LivePage {
     fn handle_inputs(&self, repl: &mut Repl, panel: &mut Panel) -> io::Result<()> {
         let clock = MonotonicClock::start();
         let mut next_tick = Time(0);
+        let mut next_state = Time(0);
         while !self.server.is_ending() {
             let until_tick = next_tick.since(clock.now());
             match self.server.inputs.recv_timeout(until_tick.into()) {
@@ -168,9 +185,16 @@ impl LivePage {
                 }
                 Err(RecvTimeoutError::Timeout) => {
                     next_tick = clock.now() + TICK;
-                    if panel.speed != 0.0 {
-                        run_tick(repl, panel, &clock, next_tick)?;
+                    if panel.speed == 0.0 || !self.server.is_watched() {
+                        continue;
+                    }
+                    let pulse = run_tick(repl, panel, &clock, next_tick)?;
+                    if clock.now() >= next_state {
                         self.publish(repl, panel);
+                        next_state = clock.now() + STATE_INTERVAL;
+                    }
+                    if let Some(pulse) = pulse {
+                        self.server.publish_pulse(&pulse);
                     }
                 }
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -201,9 +225,21 @@ struct Panel {
     speed: f64,
     /// The message that the page shows about the last input.
     notice: Option<String>,
+    /// See [`Controls::inputs`].
+    inputs: u64,
+    /// See [`Controls::has_only_looked`].
+    has_only_looked: bool,
 }
 
 impl Panel {
+    /// Returns true if each statement of a line only looks at the cluster, or will not run at all.
+    fn only_looks(&self, line: &str) -> bool {
+        parse_typed(line.as_bytes()).all(|input| match input.parsed {
+            Ok(parsed) => parsed.effect == Effect::Looks || self.allow(&parsed).is_err(),
+            Err(_) => true,
+        })
+    }
+
     fn show_error(&mut self, error: &CommandError) {
         let diagnostic = error.diagnostic();
         let mut text = diagnostic.summary().to_string();
@@ -240,6 +276,8 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     let mut controls = Controls {
         speed: panel.speed,
         notice: panel.notice.clone(),
+        inputs: panel.inputs,
+        has_only_looked: panel.has_only_looked,
         solved: repl.solved_lessons.iter().copied().collect(),
         keeps_data: repl.current().keeps_data(),
         ..Controls::default()
@@ -256,6 +294,10 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     let cluster = simulation.cluster();
     let config = cluster.config();
     controls.settings = Some(RingSettings::new(cluster, config.vnodes, config.replicas));
+    controls.traffic = cluster.inspect().traffic();
+    if let Some(Load::Rate(rate)) = cluster.inspect().workload().load() {
+        controls.client_rate = Some(rate);
+    }
     // The page's Undo restores the commands that were dropped, which is a `redo`.
     controls.can_undo = simulation.can_redo();
     controls.can_go_back = simulation.can_go_back();
@@ -269,6 +311,11 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
     // End the `advance` that the ticks have been extending, so that the journal has it.
     simulation.stop_time();
 
+    if !matches!(input, PageInput::Speed(_)) {
+        panel.inputs += 1;
+        panel.has_only_looked = false;
+    }
+
     match input {
         PageInput::Speed(speed) => panel.speed = speed,
         PageInput::Line { line, refused } => {
@@ -278,6 +325,11 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
                 repl.lose_input(LostStep::from_line(&refused.text, Some(refused.code)));
             }
             run_line(repl, &line, panel)?;
+        }
+        // Going back would drop the later commands, and looking must change nothing.
+        PageInput::Continue(PastMoment { line: Some(line), .. }) if panel.only_looks(&line) => {
+            panel.has_only_looked = true;
+            run_line(repl, line.as_bytes(), panel)?;
         }
         // The user has entered a line at a past moment. Running it would discard the later writes
         // in the data directory, which requires the explicit "Continue from here" button.
@@ -312,16 +364,19 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
 fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let time_before = simulation.cluster().now();
+    let title_before = simulation.title.clone();
     let could_redo = simulation.can_redo();
     let old_notice = panel.notice.take();
 
     repl.run_typed(line, panel)?;
 
     // The line may have opened or left a lesson, so look the simulation up again.
+    let is_lesson = repl.lesson.is_some();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let can_redo = simulation.can_redo();
-    // Pause after a step back in time, because advancing time would discard the undone commands.
-    if simulation.cluster().now() < time_before || can_redo {
+    // Passing time would discard the undone commands, and a lesson must begin as it was written.
+    let has_started_over = is_lesson && simulation.cluster().now() < time_before;
+    if can_redo || has_started_over || simulation.title != title_before {
         panel.speed = 0.0;
     }
     // Keep the old notice while the page's Undo still works, unless there is a new notice.
@@ -337,18 +392,21 @@ fn run_tick(
     panel: &mut Panel,
     clock: &MonotonicClock,
     deadline: Time,
-) -> io::Result<()> {
+) -> io::Result<Option<Pulse>> {
     repl.console.interrupt.set(false);
-    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    let Some(simulation) = repl.current().simulation() else { return Ok(None) };
 
     // Rounded up, or time would stand still at a very low speed.
     let micros = (TICK.as_micros() as f64 * panel.speed).ceil() as u64;
     let mut remaining = Duration::from_micros(micros);
-    while remaining > Duration::ZERO && clock.now() < deadline {
-        simulation.run_time(remaining.min(SLICE));
-        simulation.report_finished_work();
-        remaining = remaining - SLICE;
-    }
+    let pulse = simulation.sample(|simulation| {
+        while remaining > Duration::ZERO && clock.now() < deadline {
+            let is_automatic = true;
+            simulation.run_time(remaining.min(SLICE), is_automatic);
+            simulation.report_finished_work();
+            remaining = remaining - SLICE;
+        }
+    });
     let reports = simulation.take_reports();
     repl.console.report(reports, panel)?;
 
@@ -359,19 +417,23 @@ fn run_tick(
         repl.lesson = None;
     }
     repl.record_solved_lesson();
-    Ok(())
+    Ok(pulse)
 }
 
-/// The first command of a new session. The page labels up to twelve keys, so a scenario can add
-/// more.
-const OPENING: &str = "fill 10";
+/// The first line of a new session. The page labels up to twelve keys, so a scenario can add more.
+/// Clients that only read use these keys, and add none of their own.
+const OPENING: &str = "fill 10; clients --rate 10 --mix 100/0";
+/// One more than the replicas of a key, so that not every node has every key.
+const OPENING_NODES: usize = 4;
 /// Few enough for the page to draw every token with up to six nodes.
 const OPENING_VNODES: u16 = 4;
 const KEEPS_DATA: &str = "The command was not run, because running it in the past would drop \
                           later writes from the data directory. Press Continue from here, or go \
                           to the end of the timeline.";
 const RESTORED: &str = "The dropped commands are back.";
-/// The real time between two updates while time runs.
+/// The real time between two pulses.
 const TICK: Duration = Duration::from_millis(100);
+/// The real time between two states while time runs. An election or a failure is at most this late.
+const STATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The virtual time between two checks of the real clock.
 const SLICE: Duration = Duration::from_millis(1);

@@ -184,7 +184,8 @@ impl Watch<'_> {
         while self.clock.now() < deadline && !self.interrupt.is_set() {
             match self.session.simulation() {
                 Some(simulation) if self.simulated_until + SLICE <= self.clock.now() => {
-                    simulation.run_time(SLICE);
+                    let is_automatic = false;
+                    simulation.run_time(SLICE, is_automatic);
                     self.simulated_until += SLICE;
                 }
                 _ => thread::sleep(POLL_INTERVAL.into()),

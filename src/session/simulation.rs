@@ -32,7 +32,7 @@ use kvsim_core::ring::Member;
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode, Time};
-use kvsim_sim::api::recording::{RecordedEvent, Recording};
+use kvsim_sim::api::recording::{Pulse, RecordedEvent, Recording};
 use kvsim_sim::api::{Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
@@ -398,11 +398,12 @@ impl Simulation {
         });
     }
 
-    /// Advances virtual time. All calls up to the next command count as one `advance`.
-    pub fn run_time(&mut self, duration: Duration) {
+    /// Advances virtual time. All calls up to the next command count as one `advance`. It
+    /// [`is_automatic`](Entry::is_automatic) unless a command has asked for it.
+    pub fn run_time(&mut self, duration: Duration, is_automatic: bool) {
         let mut entry = match self.running_advance.take() {
             Some(entry) => entry,
-            None => self.begin_advance(),
+            None => self.begin_advance(is_automatic),
         };
         let cluster = &mut self.player.cluster;
         cluster.advance_part(cluster.now() + duration);
@@ -415,8 +416,17 @@ impl Simulation {
             Command::Simulator(SimulatorCommand::Advance { duration }),
             Effect::Waits,
         );
-        cluster.records().amend_narration(narration::command(entry.text()));
+        if entry.is_command() {
+            cluster.records().amend_narration(narration::command(entry.text()));
+        }
         self.running_advance = Some(entry);
+    }
+
+    /// Returns the pulse of the time that passes in `run`, if the cluster is recording.
+    pub fn sample(&mut self, run: impl FnOnce(&mut Simulation)) -> Option<Pulse> {
+        self.player.cluster.records().begin_pulse();
+        run(self);
+        self.player.cluster.records().end_pulse()
     }
 
     /// Ends the `advance` of [`Simulation::run_time`] if background work has finished, so that its
@@ -430,11 +440,12 @@ impl Simulation {
     }
 
     /// Starts the entry that [`Simulation::run_time`] extends.
-    fn begin_advance(&mut self) -> Entry {
+    fn begin_advance(&mut self, is_automatic: bool) -> Entry {
         self.discard_undone();
         // The response is empty, and `run_time` fills in the text and the action.
         let mut entry =
             Entry { answer: Some(Arc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
+        entry.is_automatic = is_automatic;
         entry.outcome.impact = Impact::Change;
         let may_stop = false;
         self.player.begin(&mut entry, may_stop);

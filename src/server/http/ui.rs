@@ -5,7 +5,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /` | the page |
-//! | `GET /updates` | server-sent events: each state, and `running` while an input takes long |
+//! | `GET /updates` | server-sent events: each state and `pulse`, and `running` during a long input |
 //! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
@@ -34,7 +34,7 @@ use axum::routing::{get, post};
 use hyper::body::Frame;
 use kvsim_core::types::clock::boot_id::random;
 use kvsim_core::types::{ErrorCode, Time};
-use kvsim_sim::api::recording::Recording;
+use kvsim_sim::api::recording::{Pulse, Recording};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
@@ -45,7 +45,7 @@ use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
 use crate::command::settings;
 use crate::page::layers::{self, Preview};
-use crate::page::{LiveState, PageData, html, json};
+use crate::page::{LiveState, PageData, html, json, pulse_event};
 use crate::server::catch_termination;
 
 /// An input from the page.
@@ -143,6 +143,8 @@ struct PublishedState {
     /// Counts the states published so far.
     sequence: u64,
     state: Arc<LiveState>,
+    /// The server-sent event of the latest pulse since that state, if any.
+    pulse: Option<Arc<str>>,
 }
 
 impl UiServer {
@@ -206,7 +208,19 @@ impl UiServer {
         self.shared.published.send_modify(|published| {
             published.sequence += 1;
             published.state = Arc::new(state);
+            published.pulse = None;
         });
+    }
+
+    /// Shows a pulse on all pages. A slow page skips pulses.
+    pub fn publish_pulse(&self, pulse: &Pulse) {
+        let event = pulse_event(pulse).into();
+        self.shared.published.send_modify(|published| published.pulse = Some(event));
+    }
+
+    /// Returns true while a page follows the session. A hidden tab closes its stream.
+    pub fn is_watched(&self) -> bool {
+        self.shared.published.receiver_count() > 0
     }
 
     /// Returns true after a termination signal.
@@ -378,14 +392,14 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
 /// Responds with the whole state, unless the page has it already, and ends the stream. The browser
 /// then reconnects, and names the last state that it has received.
 fn single_update(ui: &UiState, headers: &HeaderMap) -> Response {
-    let PublishedState { sequence, state } = ui.latest();
+    let PublishedState { sequence, state, .. } = ui.latest();
     let is_current = headers.get("last-event-id").is_some_and(|id| *id == sequence.to_string());
     // An update relative to the empty state holds the whole state.
     let update = if is_current { "\n".to_owned() } else { state.update(&LiveState::default()) };
     event_stream(format!("retry: 300\nid: {sequence}\n{update}{}", ui.heartbeat()).into())
 }
 
-/// Sends each state as an update to the previous one, until the page closes.
+/// Sends each state as an update to the previous one, and each pulse, until the page closes.
 async fn stream_updates(
     ui: Ui,
     mut states: watch::Receiver<PublishedState>,
@@ -396,8 +410,13 @@ async fn stream_updates(
     while let Ok(permit) = events.reserve().await {
         match tokio::time::timeout(HEARTBEAT, states.changed()).await {
             Ok(Ok(())) => {
-                let state = Arc::clone(&states.borrow_and_update().state);
-                permit.send(format!("retry: 1000\n{}", state.update(&previous)));
+                let PublishedState { state, pulse, .. } = states.borrow_and_update().clone();
+                let mut text = String::new();
+                if !Arc::ptr_eq(&state, &previous) {
+                    text = format!("retry: 1000\n{}", state.update(&previous));
+                }
+                text.extend(pulse.as_deref());
+                permit.send(text);
                 previous = state;
             }
             // No more states can be published.

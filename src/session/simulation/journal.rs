@@ -49,6 +49,9 @@ pub struct Entry {
     pub id: u64,
     /// The command as it was typed. A paragraph has none.
     pub typed: Option<Typed>,
+    /// True for the `advance` of time that ran by itself on the page. Only replays and saved scripts
+    /// need it. To the user it is no command, so recordings omit it and `back` does not count it.
+    pub is_automatic: bool,
     pub action: Action,
     /// `None` if the action runs to its end.
     pub stop: Option<Stop>,
@@ -223,9 +226,9 @@ impl Journal {
     }
 }
 
-/// Returns the text of the `entries` that had an effect.
+/// Returns the text of the commands among `entries` that had an effect.
 pub fn command_texts<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<String> {
-    let commands = entries.into_iter().filter(|entry| entry.had_effect());
+    let commands = entries.into_iter().filter(|entry| entry.is_command() && entry.had_effect());
     commands.map(|entry| entry.text().to_owned()).collect()
 }
 
@@ -248,9 +251,9 @@ impl Entry {
         Entry { outcome: Outcome::default(), ..self.clone() }
     }
 
-    /// Returns false for a paragraph.
+    /// Returns false for a paragraph, and for an automatic `advance`.
     pub fn is_command(&self) -> bool {
-        self.typed.is_some()
+        self.typed.is_some() && !self.is_automatic
     }
 
     /// Returns true if the command's output is hidden.

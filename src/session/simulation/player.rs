@@ -293,8 +293,8 @@ impl Player {
     /// Starts an entry, and narrates its command. The entry's [`Stop`] applies only if `may_stop`
     /// is set.
     pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
-        if let Some(typed) = &entry.typed {
-            self.cluster.records().narrate(|| narration::command(&typed.text));
+        if entry.is_command() {
+            self.cluster.records().narrate(|| narration::command(entry.text()));
         }
         let now = self.cluster.now();
         entry.outcome.began = now;

@@ -388,9 +388,9 @@ fn start_of_last_commands(past: &[Entry], count: usize) -> usize {
     newest_first.take(count).last().unwrap_or(past.len())
 }
 
-/// Returns true for an entry that changed something or tried to, such as a write that failed.
+/// Returns true for a command that changed something or tried to, such as a write that failed.
 fn is_change(entry: &Entry) -> bool {
-    entry.outcome.impact >= Impact::Attempt
+    entry.is_command() && entry.outcome.impact >= Impact::Attempt
 }
 
 fn cannot_go_back(error: ReplayError) -> CommandError {

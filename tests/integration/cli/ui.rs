@@ -27,6 +27,7 @@ struct Ui {
     query: String,
     updates: BufReader<TcpStream>,
     events: Vec<Value>,
+    pulses: Vec<Value>,
     lines: u32,
 }
 
@@ -63,6 +64,7 @@ impl Ui {
             query: query.to_owned(),
             updates,
             events: Vec::new(),
+            pulses: Vec::new(),
             lines: 0,
         }
     }
@@ -91,6 +93,10 @@ impl Ui {
             .take_while(|_| started.elapsed() < Duration::from_secs(300))
         {
             let Some(update) = line.strip_prefix("data: ").map(parsed) else { continue };
+            if update["messages"].is_array() {
+                self.pulses.push(update);
+                continue;
+            }
             self.events.truncate(update["keep"].as_u64().unwrap() as usize);
             self.events.extend_from_slice(update["events"].as_array().unwrap());
             if is_wanted(&update) {
@@ -177,7 +183,7 @@ fn foreign_requests_and_file_commands_are_rejected() {
 }
 
 #[test]
-fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
+fn only_a_new_session_in_memory_gets_keys_clients_and_time() {
     for (arguments, vnodes, fills) in [
         (&[][..], 4, 1),
         (&["--vnodes", "9"], 9, 1),
@@ -185,11 +191,64 @@ fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
         (&["/dev/null"], 128, 0),
     ] {
         let mut ui = Ui::start_plain(arguments);
-        assert_eq!(ui.wait(|_| true)["settings"]["vnodes"], vnodes);
+        let first = ui.wait(|_| true);
+        assert_eq!(first["settings"]["vnodes"], vnodes);
+        assert_eq!(first["speed"], fills as f64);
+        assert_eq!(first["client_rate"].is_number(), fills > 0);
         assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 10").count(), fills);
     }
     let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
     assert!(replayable_script(&mut ui).contains("\nfill 10\n"));
+}
+
+#[test]
+fn running_time_sends_pulses_and_no_command() {
+    let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
+    ui.post("/speed", "10");
+    let update = ui.wait(|update| update["traffic"][2].is_object());
+    assert!(update["traffic"][1]["ok"].as_u64() > Some(0));
+    assert!(ui.pulses.iter().any(|pulse| pulse["messages"].to_string().contains("response")));
+    assert_eq!(ui.count("advance"), 0);
+
+    assert_eq!(ui.run("count")["speed"], 10.0);
+    assert_eq!(ui.count("kvsim:client"), 0);
+    assert!(replayable_script(&mut ui).contains("\nadvance "));
+}
+
+#[test]
+fn back_undoes_a_command_and_not_just_running_time() {
+    let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
+    // A change of shape replays the session, and must not pause it.
+    let killed = ui.run("kill node2; config nodes 6")["virtual_us"].as_u64();
+    ui.wait(|update| update["virtual_us"].as_u64() > killed);
+
+    assert_eq!(ui.run("back 2")["speed"], 0.0);
+    assert!(!ui.events.iter().any(|event| event["state"] == "down"));
+    assert_eq!(ui.count("advance"), 0);
+    ui.run("redo");
+    assert!(replayable_script(&mut ui).contains("\nkill node2\n"));
+}
+
+#[test]
+fn lesson_stops_running_time() {
+    let mut ui = Ui::start_plain(&[]);
+    assert_eq!(ui.run("lesson 11")["speed"], 0.0);
+}
+
+#[test]
+fn looking_in_the_past_keeps_the_future() {
+    for arguments in [&[][..], &["--data-dir", "data"]] {
+        let mut ui = Ui::start(arguments);
+        let hash = ui.run("put a 1; kill node1")["event_hash"].clone();
+        for line in ["stats", "kil node2", "'open", "help; nodes", "consistency", "load a"] {
+            let moment = serde_json::json!({ "commands": 1, "virtual_us": 0, "line": line });
+            ui.post("/continue", &moment.to_string());
+            let update = ui.wait(|_| true);
+            assert_eq!(update["event_hash"], hash, "{line}");
+            assert_eq!(update["has_only_looked"], true, "{line}");
+        }
+        assert_eq!(ui.count("kil node2"), 1);
+    }
 }
 
 /// Only on Linux is the program that opens the browser looked up in the `PATH`.

@@ -34,7 +34,7 @@ function focusPrompt() {
 export function onKey(event: KeyboardEvent) {
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey || target.closest("dialog")) return;
-  if (target.matches(".settings input") && event.key !== "Escape") return;
+  if (target.matches(".settings input, .traffic input") && event.key !== "Escape") return;
   if (target.matches("select, input:not([type=range])")) {
     if (event.key === "Escape") target.blur();
     return;

@@ -13,6 +13,7 @@ import { NodeDetails, NodeList } from "./panels/NodeDetails";
 import { Prompt } from "./panels/Prompt";
 import { Sliders } from "./panels/Sliders";
 import { Notice, Timeline } from "./panels/Timeline";
+import { Traffic } from "./panels/Traffic";
 import { LastEntry, Transcript } from "./panels/Transcript";
 import { Picture } from "./picture/Picture";
 import { currentStep, data, heading } from "./player";
@@ -28,6 +29,7 @@ import "./styles/inside.css";
 import "./styles/gossip.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
+import "./styles/traffic.css";
 import "./styles/findings.css";
 import "./styles/layout.css";
 import "./styles/lesson.css";
@@ -52,6 +54,7 @@ const Stage = () => (
     <LastEntry />
     <Caption />
     <Picture />
+    {data.mode === "live" && !currentStep.value && <Traffic />}
     {data.mode === "live" && !currentStep.value && <Sliders />}
   </section>
 );

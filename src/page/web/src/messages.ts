@@ -1,5 +1,5 @@
 // Generated from the Rust types by `KVSIM_BLESS=1 cargo test page_types`.
-import type { PlotImage, Recording, TimedEvent } from "./events";
+import type { PlotImage, Recording, TimedEvent, TrafficSecond } from "./events";
 
 export type Arcs = { svg: string, shares: Array<[string, string]> };
 
@@ -34,6 +34,6 @@ export type Preview = { settings: RingSettings, arcs: Arcs, dots: string, walk: 
 
 export type RingSettings = { vnodes: number, replicas: number, read: number, write: number };
 
-export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean };
+export type Update = { keep: number, events: Array<TimedEvent>, speed: number, lesson?: 'question' | 'exercise' | 'end', allowed?: Array<Array<string>>, goals: Array<[string, boolean]>, has_next_lesson: boolean, solved: Array<number>, settings?: RingSettings, keeps_data: boolean, notice?: string, can_undo: boolean, can_go_back: boolean, inputs: number, has_only_looked: boolean, client_rate?: number, traffic: Array<TrafficSecond> };
 
 export type Walk = { svg: string, hash: string, replicas: Array<[string, number]>, skipped: Array<string> };

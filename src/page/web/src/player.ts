@@ -5,7 +5,7 @@ import { clamp, countWhile } from "./model/numbers";
 import { MOVE, Pace } from "./model/pace";
 import { type Entry, Run } from "./model/run";
 import { lastOf, type Step, stepsOf } from "./model/steps";
-import type { PageData, Recording, Update } from "./recording";
+import type { PageData, Pulse, Recording, Update } from "./recording";
 
 export const data: PageData = JSON.parse(document.getElementById("data")!.textContent!);
 
@@ -17,8 +17,13 @@ export const position = signal(0);
 export const rate = signal(1);
 /** A live page goes on playing at the end: it follows new events. */
 export const playing = signal(false);
+/** True from a seek until playback has reached the end again. */
+export const isRewound = signal(false);
 /** The speed of the live cluster's time. */
 export const speed = signal(0);
+export const lastPulse = signal<Pulse>();
+/** The place that the viewer has left to look at the messages of a diagram. */
+export const origin = signal<{ step: number; position: number; isPresent: boolean }>();
 /** The choices that the viewer of a saved file has made. An exercise has one once its solution is shown. */
 export const answers = signal(new Map<Entry, number>());
 /** The kind of step at which the live lesson waits. */
@@ -50,6 +55,10 @@ export const limit = computed(() => {
 export const atEnd = computed(() => position.value >= limit.value);
 /** True while anything moves: the playback, or the live cluster's time. */
 export const moving = computed(() => speed.value > 0 || (playing.value && !atEnd.value));
+/** The latest tick of the live cluster, while its time runs and the page shows its present. */
+export const pulse = computed(() =>
+  speed.value && playing.value && position.value >= pace.value.end ? lastPulse.value : undefined,
+);
 export const commands = computed(() => run.value.all("command"));
 export const cluster = computed(() => clusterAt(pace.value, index.value, !playing.value));
 export const heading = computed(() => cluster.value.chapter ?? run.value.recording.title);
@@ -81,6 +90,7 @@ export function load(recording: Recording) {
 /** Shows a step of the lesson, and plays its picture from the start or shows it finished. */
 export function openStep(number: number, plays = true) {
   batch(() => {
+    origin.value = undefined;
     stepNumber.value = number;
     position.value = plays ? Math.min(steps.value[number].start, limit.value) : limit.value;
     playing.value = true;
@@ -100,9 +110,12 @@ export function receive(update: Update) {
   const old = pace.value;
   const next = new Pace(new Run({ ...update, events: [...old.run.events.slice(0, update.keep), ...update.events] }));
   const renamed = update.title !== old.run.recording.title;
+  const keepsUp = followsTime(speed.value || update.speed);
+  const wasAtEnd = atEnd.value;
   batch(() => {
     pace.value = next;
     speed.value = update.speed;
+    if (!update.speed) lastPulse.value = undefined;
     lesson.value = update.lesson;
     if (steps.value.length && (renamed || !currentStep.value || progressOf(next) < progressOf(old))) {
       // A reloaded page returns to its step, and a new tab continues after the student's last answer.
@@ -111,13 +124,24 @@ export function receive(update: Update) {
         openStep(reloaded.step, false);
       else openStep(Math.max(0, done), done < 0);
     } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();
-    else position.value = clamp(next.translate(old, position.value), currentStep.value?.start, limit.value);
+    else {
+      let to = next.translate(old, position.value);
+      // The pulses have shown the time before a new command.
+      if (keepsUp && wasAtEnd) to = next.stops.find((stop) => stop >= to) ?? next.end;
+      if (keepsUp && to >= next.slowMotionEnd) to = next.end;
+      position.value = clamp(to, currentStep.value?.start, limit.value);
+    }
   });
 }
+
+/** Returns true if playback has to keep up with a cluster whose time runs at this speed. */
+const followsTime = (speed: number) => speed > 0 && playing.value && !isRewound.value && limit.value === pace.value.end;
 
 export function seek(to: number) {
   batch(() => {
     playing.value = false;
+    isRewound.value = true;
+    origin.value = undefined;
     const step = currentStep.value;
     if (step && (to < step.start || to > step.end)) {
       const passed = countWhile(steps.value, ({ end }) => end < to);
@@ -130,8 +154,33 @@ export function seek(to: number) {
 export const seekEvent = (event: Entry) => seek(pace.value.at[event.index]);
 
 export function toEnd() {
-  seek(Infinity);
-  playing.value = data.mode === "live";
+  batch(() => {
+    seek(Infinity);
+    playing.value = data.mode === "live";
+  });
+}
+
+effect(() => {
+  if (playing.value && atEnd.value) isRewound.value = false;
+});
+
+/** Goes to an event only to look at it. On a live page, the next command must not run there. */
+export function visit(event: Entry) {
+  const isPresent = playing.value || atEnd.value;
+  const from = origin.value ?? { step: stepNumber.value, position: position.value, isPresent };
+  batch(() => {
+    seekEvent(event);
+    if (data.mode === "live") origin.value = from;
+  });
+}
+
+/** Returns to where the viewer was before the visits. */
+export function endVisit() {
+  const from = origin.peek();
+  if (!from) return;
+  if (!from.isPresent) seek(from.position);
+  else if (currentStep.peek()) openStep(from.step, false);
+  else toEnd();
 }
 
 export type Direction = 1 | -1;
@@ -164,11 +213,12 @@ export function changeRate(direction: Direction) {
 
 function advance(seconds: number) {
   const end = limit.value;
-  // A live page speeds up when it is far behind, and sooner in a lesson or while the cluster's time runs.
-  const maxLag = speed.value || currentStep.value ? 5 : data.mode === "live" ? 40 : Infinity;
+  // A live page speeds up when it is far behind, and sooner in a lesson.
+  const maxLag = currentStep.value ? 5 : data.mode === "live" ? 40 : Infinity;
   const catchUp = Math.max(1, (end - position.value) / maxLag);
   const next = Math.min(end, position.value + seconds * rate.value * catchUp);
   if (next === end && data.mode === "saved") seek(end);
+  else if (followsTime(speed.value) && next >= pace.value.slowMotionEnd) position.value = end;
   else position.value = next;
 }
 

@@ -1,5 +1,6 @@
 // The connection to kvsim. A saved file has none.
 import { batch, computed, effect, signal } from "@preact/signals";
+import { clusterAt } from "./model/cluster";
 import { countWhile } from "./model/numbers";
 import {
   atEnd,
@@ -7,11 +8,15 @@ import {
   commands,
   currentStep,
   data,
+  endVisit,
   index,
+  isRewound,
   isStepOpen,
+  lastPulse,
   lesson,
   moving,
   openStep,
+  origin,
   pace,
   playing,
   position,
@@ -25,7 +30,7 @@ import {
   toEnd,
 } from "./player";
 import type { Completion, ErrorReply, OtherRing, PastMoment, Preview, Update } from "./recording";
-import { chosenKey, closedScene, draft, openNode, panel, preview, resetView, side } from "./view";
+import { chosenKey, closedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
 
 export const gone = signal(false);
 /** True while kvsim is busy with a long command. */
@@ -33,12 +38,27 @@ export const running = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
 export const controls = signal<Partial<Update>>({});
-/** The step that follows the next update, while kvsim is changing the past. */
+/** The step that follows the result of the last input, while kvsim is changing the past. */
 const afterUpdate = signal<() => void>();
 /** The lines that were sent from this page, by keyboard or by mouse. */
 export const history: string[] = [];
 
+/** True if the cluster's time has stopped only because the viewer is elsewhere: in the past, or in a lesson. */
+const isTimeHeld = signal(false);
+
 export function connect() {
+  // kvsim lets time pass only while a stream is open, so it rests when all its tabs are hidden.
+  let source: EventSource | undefined;
+  const followIfVisible = () => {
+    source?.close();
+    source = document.hidden ? undefined : follow();
+  };
+  document.addEventListener("visibilitychange", followIfVisible);
+  followIfVisible();
+  if (data.mode === "live") controlTime();
+}
+
+function follow(): EventSource {
   const source = new EventSource(`/updates${location.search}`);
   let answered = false;
   source.onopen = () => {
@@ -50,24 +70,53 @@ export function connect() {
     batch(() => {
       if (update.title !== run.value.recording.title) resetView();
       running.value = false;
+      if (speed.value && !update.speed && (update.can_undo || update.lesson)) runTimeSoon();
+      const followsInput = update.inputs !== controls.value.inputs;
       controls.value = update;
       receive(update);
+      if (!followsInput) return;
       afterUpdate.value?.();
       afterUpdate.value = undefined;
     });
   };
+  source.addEventListener("pulse", (message) => (lastPulse.value = JSON.parse(message.data)));
   source.addEventListener("running", () => (running.value = true));
   source.onerror = () => {
     // Real nodes end the connection after each update, and so does kvsim ui if many tabs are open.
     gone.value = !answered;
     answered = false;
   };
+  return source;
+}
 
-  // The cluster's time stops with the playback, and runs at its speed.
+/** The cluster's time runs at the speed of the playback, and waits while the viewer is elsewhere. */
+function controlTime() {
   effect(() => {
     const wanted = playing.value ? rate.value : 0;
-    if (speed.peek()) enqueue("/speed", wanted);
+    if (!speed.peek()) return;
+    if (!wanted) runTimeSoon();
+    enqueue("/speed", wanted);
   });
+  effect(() => {
+    // Passing time would discard the commands that Undo can bring back.
+    const isBack = playing.value && atEnd.value && !lesson.value && !controls.value.can_undo;
+    if (isTimeHeld.value && isBack) setSpeed(rate.peek());
+  });
+  effect(() => {
+    if (reducedMotion.value) setSpeed(0);
+  });
+}
+
+/** Lets time run as soon as the page shows the present. In a lesson, only the play button starts it. */
+export function runTimeSoon() {
+  if (!lesson.peek()) isTimeHeld.value = true;
+}
+
+function setSpeed(wanted: number) {
+  isTimeHeld.value = false;
+  // The viewer may leave the present again before kvsim has confirmed the speed.
+  if (wanted) speed.value = wanted;
+  enqueue("/speed", wanted);
 }
 
 /** Turns the JSON of an error into words. */
@@ -106,9 +155,9 @@ function enqueue(path: string, body?: string | number | PastMoment) {
   queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
 }
 
-/** The moment that the viewer has stopped at, unless it is the present. */
+/** The moment that the viewer has stopped at, unless it is the present or only visited. */
 export const past = computed(() => {
-  if (data.mode !== "live" || playing.value || afterUpdate.value) return undefined;
+  if (data.mode !== "live" || playing.value || origin.value?.isPresent || afterUpdate.value) return undefined;
   const moment = {
     commands: countWhile(commands.value, (command) => command.index <= index.value),
     virtual_us: Math.floor(pace.value.timeAt(position.value)),
@@ -116,6 +165,11 @@ export const past = computed(() => {
   const isPast = moment.commands < commands.value.length || moment.virtual_us < run.value.recording.virtual_us;
   return isPast ? moment : undefined;
 });
+
+/** The cluster that the next command meets. Playback may still show an earlier one. */
+export const target = computed(() =>
+  past.value ? cluster.value : clusterAt(pace.value, run.value.events.length - 1, false),
+);
 
 function prepare(line: string) {
   history.push(line);
@@ -125,11 +179,12 @@ function prepare(line: string) {
   side.value = draft.value = preview.value = closedScene.value = undefined;
 }
 
-/** Runs a line at the moment that the page shows. In the past, that drops everything after it. */
+/** Runs a line at the moment that the page shows. In the past, a change drops everything after it. */
 export function send(line: string) {
   // kvsim is ahead of the reader, and would skip a question that they have not seen.
   if (lesson.value && /^\s*next\s*$/i.test(line)) return nextStep();
-  if (!past.value || /^\s*help\b[^;]*$/i.test(line)) return sendInPresent(line);
+  endVisit();
+  if (!past.value) return sendInPresent(line);
   prepare(line);
   continueHere(line);
 }
@@ -154,7 +209,11 @@ export function nextStep() {
 
 export function continueHere(line?: string) {
   enqueue("/continue", { ...past.value!, line });
-  afterUpdate.value = line === undefined ? toEnd : () => (playing.value = true);
+  afterUpdate.value = () => {
+    if (line === undefined || controls.value.has_only_looked) return toEnd();
+    playing.value = true;
+    isRewound.value = false;
+  };
 }
 
 export function undo() {
@@ -195,11 +254,13 @@ export async function updatePreview(key?: string) {
 /** Plays the recording. At its end a step or a saved page begins again, and a live cluster's time runs on. */
 export function togglePlay() {
   const isTask = data.mode === "live" && isStepOpen.value;
-  if (moving.value) playing.value = false;
+  // A pause in the present stays in the present, however long kvsim takes to stop.
+  if (moving.value && atEnd.value) setSpeed(0);
+  else if (moving.value) playing.value = false;
   else if (atEnd.value && currentStep.value && !isTask) openStep(stepNumber.value);
   else {
     if (atEnd.value && data.mode === "saved") seek(0);
-    else if (atEnd.value) enqueue("/speed", rate.value);
+    else if (atEnd.value) setSpeed(rate.value);
     playing.value = true;
   }
 }

@@ -1,7 +1,7 @@
 // The viewer's choices: the chapter, the key in focus, the open panel and the colours.
-import { batch, computed, effect, signal } from "@preact/signals";
+import { batch, computed, effect, signal, untracked } from "@preact/signals";
 import type { Entry } from "./model/run";
-import { atEnd, currentStep, data, limit, load, playing, position, run, seekEvent } from "./player";
+import { atEnd, currentStep, data, endVisit, limit, load, playing, position, run, visit } from "./player";
 import type { Preview, RingSettings } from "./recording";
 
 /** A message diagram shows the key in focus, unless it is about one operation or the reason for a mark. */
@@ -11,6 +11,10 @@ export const chapters = data.mode === "saved" ? data.recordings : [];
 export const chapter = signal(0);
 export const panel = signal<Panel>();
 export const openNode = computed(() => (panel.value && "node" in panel.value ? panel.value.node : undefined));
+// Only a diagram visits the past.
+effect(() => {
+  if (!panel.value || openNode.value) untracked(endVisit);
+});
 /** The key that the viewer has typed or clicked. While it is empty, the focus follows the session. */
 export const chosenKey = signal("");
 /** The nodes on one side of a partition that is being made by mouse. */
@@ -79,6 +83,6 @@ export function explain(mark: Entry<"mark">) {
     // A lesson stays at its step.
     if (currentStep.value) return;
     chosenKey.value = mark.key ?? "";
-    seekEvent(ends.sort((a, b) => b.index - a.index)[0] ?? mark);
+    visit(ends.sort((a, b) => b.index - a.index)[0] ?? mark);
   });
 }

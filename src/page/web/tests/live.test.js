@@ -122,14 +122,14 @@ pageTest("one button runs and stops time, and the page notices the end of kvsim"
   const server = await openUi(page, t);
   assert.equal(await page.locator("select").count(), 1);
   await button(page, "Let time run").click();
-  await shows(page, ".caption", /advance [1-9]\d*(\.\d+)?s|advance \d{4,}ms/);
+  await shows(page, ".clock", /^[1-9]/);
   await button(page, "Pause").click();
   await page.locator(".icon.play").waitFor();
   await timeLine(page).press("End");
   await type(page, "clock; clock");
   await skipTo(page, ".answer", "event hash");
   await button(page, "Let time run").waitFor();
-  assert.deepEqual((await commands(page)).slice(-2), ["clock", "clock"]);
+  assert.deepEqual(await commands(page), ["clock", "clock"]);
   server.kill();
   await shows(page, "[role=alert]", "kvsim does not answer");
 });
@@ -202,11 +202,11 @@ pageTest("the page opens on keys and arcs that can be counted, and its first sce
   await page.goto((await serve(t, "ui", "--no-open")).url);
   await shows(page, ".dots", "key10");
   await page.locator(".arcs circle").first().waitFor();
-  assert.equal(await page.locator(".arcs circle").count(), 12);
+  assert.equal(await page.locator(".arcs circle").count(), 16);
   assert.doesNotMatch(await page.innerText("body"), /event hash|Stop/);
   await assertAccessible(page);
   await page.locator(".scenarios button").first().click();
-  await shows(page, ".caption h2", /^node4 joins: \d+ of 1,000 keys/);
+  await shows(page, ".caption h2", /^node5 joins: \d+ of 1,000 keys/);
 });
 
 pageTest("the scenarios stay, and follow their key to its new replicas", async (page, t) => {

@@ -17,6 +17,6 @@ fn page_types_are_up_to_date() {
         OtherRing,
     )>(
         concat!(env!("CARGO_MANIFEST_DIR"), "/src/page/web/src/messages.ts"),
-        "import type { PlotImage, Recording, TimedEvent } from \"./events\";\n",
+        "import type { PlotImage, Recording, TimedEvent, TrafficSecond } from \"./events\";\n",
     );
 }

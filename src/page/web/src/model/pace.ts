@@ -20,10 +20,16 @@ const BULK = 1;
 /** src/page/layers.rs has the same test. */
 const isBulk = (event: Entry) => event.type === "command" && /^(fill|load)\s/i.test(event.text);
 
+/** The time that runs by itself after an answer is no part of its command. */
+const beginsWait = ({ type }: Entry) => type === "command" || type === "answer";
+
+/** The events of a request, a join or a removal. They keep their slow motion while the cluster's time runs. */
+const SLOW_MOTION: Entry["type"][] = ["start", "send", "arrive", "store", "hint", "end", "moved"];
+
 /** Returns the factor by which playback shortens the virtual time of a command. */
 function scaleOf({ events, recording }: Run, command: Entry): number {
   if (!isBulk(command)) return 1;
-  const next = events.find(({ type, index }) => type === "command" && index > command.index) ?? recording;
+  const next = events.find((event) => beginsWait(event) && event.index > command.index) ?? recording;
   return Math.min(1, BULK / compress(next.virtual_us - command.virtual_us));
 }
 
@@ -35,6 +41,8 @@ export class Pace {
   /** The events that are played slowly. */
   readonly featured: Set<Entry>;
   readonly end: number;
+  /** The position at which the last slow motion ends. */
+  readonly slowMotionEnd: number = 0;
 
   constructor(readonly run: Run) {
     this.featured = chooseFeatured(run);
@@ -45,7 +53,7 @@ export class Pace {
     for (const event of run.events) {
       position += idle(event.virtual_us);
       time = Math.max(time, event.virtual_us);
-      if (event.type === "command") [commandTime, scale] = [time, scaleOf(run, event)];
+      if (beginsWait(event)) [commandTime, scale] = [time, scaleOf(run, event)];
       // The events that describe the cluster at its start all have position 0, and so has a first sentence.
       if (position > 0 || (this.featured.has(event) && event.type !== "say")) position += TICK;
       if (event.type === "arrive" && this.featured.has(event)) {
@@ -58,6 +66,7 @@ export class Pace {
       if (pause) this.stops.push(position);
       if (event.type === "moved") this.stops.push(position + MOVE / 2, position + MOVE);
       position += pause;
+      if (this.featured.has(event) && SLOW_MOTION.includes(event.type)) this.slowMotionEnd = position;
     }
     this.end = position + idle(run.recording.virtual_us);
   }
@@ -87,8 +96,7 @@ export class Pace {
   /** Finds a position of `old` again after an update has added, removed or replaced events. */
   translate(old: Pace, position: number): number {
     const [before, after] = [old, this].map(({ run }) => run.all("command", "say", "question", "exercise"));
-    // The last command may differ: `advance` grows while time runs.
-    const fork = before.slice(0, -1).findIndex((event, i) => event.text !== after[i]?.text);
+    const fork = before.findIndex((event, i) => event.text !== after[i]?.text);
     if (fork >= 0) return Math.min(position, after[fork] ? this.at[after[fork].index] : this.end);
 
     // Samples come and go, so the anchor is a virtual time and a rank among the events of that time.
@@ -138,8 +146,9 @@ function chooseFeatured(run: Run): Set<Entry> {
   let allow = quota();
   const isTyped = (mark: Entry<"mark">) => run.operationsOf(mark)[0]?.start.sample === false;
   let [inBulk, hasClients] = [false, false];
-  for (const event of run.all("command", "clients", "start", "mark")) {
+  for (const event of run.all("command", "answer", "clients", "start", "mark")) {
     if (event.type === "command") [allow, inBulk] = [quota(), isBulk(event)];
+    else if (event.type === "answer") inBulk = false;
     else if (event.type === "clients") hasClients = event.running;
     // The curve shows the failures of the clients, and it would stand still while one of their requests is played.
     else if (hasClients && event.type === "mark" && isProblem(event) && !isTyped(event)) {

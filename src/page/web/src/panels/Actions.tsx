@@ -5,7 +5,7 @@ import { isDown } from "../model/cluster";
 import { quoted } from "../model/text";
 import { isOffered, spelledOut } from "../offers";
 import { cluster, data, lesson, run } from "../player";
-import { controls, gone, past, send } from "../server";
+import { controls, gone, send, target } from "../server";
 import { focus, loaded } from "../scene";
 import { side, stable } from "../view";
 import { CommandButton, words } from "./parts";
@@ -18,15 +18,15 @@ const names = stable(() => cluster.value.nodes.map((node) => node.name));
 /** True until the viewer has run a command, unless a script, a lesson or a data directory has brought something. */
 export const isUntouched = computed(() => {
   if (data.mode !== "live") return false;
-  const [first, ...others] = run.value.all("command", "say", "question", "exercise");
-  if (first) return first.text === data.opening && !others.length;
+  const texts = run.value.all("command", "say", "question", "exercise").map(({ text }) => text);
+  if (texts.length) return texts.join("; ") === data.opening;
   // A scenario would overwrite the keys of a data directory.
   return !run.value.all("figures").some(({ keys }) => keys > 0);
 });
 
-/** The replicas of apple in the ring that the next command meets. Playback may still show an earlier one. */
+/** The replicas of apple in the ring that the next command meets. */
 const holders = loaded(() => {
-  const ring = past.value ? cluster.value.ring : run.value.all("ring").at(-1);
+  const { ring } = target.value;
   const walk = ring && layer("walk", ring.id, "apple");
   return walk === LOADING ? walk : walk?.replicas.map(([name]) => name).sort();
 });
@@ -46,16 +46,18 @@ export function Scenarios() {
       "A partition causes a conflict": `partition ${first}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
     }),
   };
+  // The reads of clients would repair the replicas that a scenario leaves behind.
+  const stop = target.value.areClientsRunning ? "clients stop; " : "";
   return (
     <div class="scenarios" role="group" aria-label="Scenarios">
       <p>Choose a scenario to begin with:</p>
       {Object.entries(scenarios).map(([title, line]) => (
         <button
           disabled={gone.value || hasFault}
-          title={hasFault ? "A scenario needs all nodes up and connected" : line}
-          onClick={() => send(line)}
+          title={hasFault ? "A scenario needs all nodes up and connected" : stop + line}
+          onClick={() => send(stop + line)}
         >
-          <b>{title}</b> <code>{words(line)}</code>
+          <b>{title}</b> <code>{words(stop + line)}</code>
         </button>
       ))}
     </div>

@@ -5,7 +5,7 @@ import { describe, MARKS, messageName, operationName, outcome } from "../model/d
 import { diagramOf, operationsBehind, operationsNear } from "../model/diagram";
 import type { Entry } from "../model/run";
 import { counted, seconds, timestamp } from "../model/text";
-import { index, playing, run, seekEvent } from "../player";
+import { index, playing, run, visit } from "../player";
 import { focus, hueOf } from "../scene";
 import { Badge, Chip, classes, MarkSymbol, Panel, useFollow } from "./parts";
 
@@ -21,7 +21,7 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
   const current = rows.findLast((row) => row.index <= index.value);
   const list = useFollow([current?.index, op, mark]);
   const replay = () => {
-    seekEvent(rows[0]);
+    visit(rows[0]);
     playing.value = true;
   };
   return (
@@ -59,7 +59,7 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
               future: event.index > index.value,
             })}
             title={describe(run.value, event)}
-            onClick={() => seekEvent(event)}
+            onClick={() => visit(event)}
           >
             <span class="time">{event.virtual_us !== rows[i - 1]?.virtual_us && seconds(event.virtual_us)}</span>
             <span class="lanes">

@@ -130,7 +130,7 @@ function Help() {
           <p>
             It stretches operations and shortens waits. The clock shows the true virtual time.
             {data.mode === "live" &&
-              " At its end, Play lets the cluster's time run. A command in the past drops everything after it; Undo brings that back until the next change."}
+              " At its end, Play lets the cluster's time run. A change in the past drops everything after it; Undo brings that back until the next change."}
           </p>
           <ul class="buttons">
             {Object.entries(MARKS).map(([kind, { name }]) => (

@@ -13,6 +13,7 @@ import {
   pace,
   playing,
   position,
+  pulse,
   rate,
   RATES,
   run,
@@ -30,7 +31,7 @@ const SLIDER_STEPS = 10_000;
 const MARK_PIXELS = 20;
 
 const fraction = (position: number) => position / (pace.value.end || 1);
-const time = computed(() => seconds(pace.value.timeAt(position.value)));
+const time = computed(() => seconds(pulse.value?.virtual_us ?? pace.value.timeAt(position.value)));
 /** A campaign has clients, but no commands. */
 const hasClients = computed(() =>
   commands.value.length
@@ -39,7 +40,8 @@ const hasClients = computed(() =>
 );
 
 export function Timeline() {
-  const hasPlot = hasClients.value || !!run.value.recording.only_counted;
+  const hasStrip = data.mode === "live" && !currentStep.value;
+  const hasPlot = !hasStrip && (hasClients.value || !!run.value.recording.only_counted);
   const play = data.mode === "live" && atEnd.value ? "Let time run" : "Play";
   return (
     <section class="timeline" aria-label="Time">
@@ -96,11 +98,19 @@ function Onwards() {
   ) : null;
 }
 
-/** Says what became of the session, after a change of its past. */
+/** Warns of a change of the past, and says what became of the session after one. */
 export function Notice() {
   const { notice, can_undo } = controls.value;
   return (
     <div role="status">
+      {past.value && (
+        <p class="notice">
+          A change in the past drops what follows.{" "}
+          <button class="link" onClick={toEnd}>
+            Go to the present
+          </button>
+        </p>
+      )}
       {notice && (
         <p class="notice">
           {notice}{" "}

@@ -3,7 +3,19 @@ import { computed } from "@preact/signals";
 import { countWhile } from "../model/numbers";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
-import { cluster, currentStep, index, pace, run, seekEvent } from "../player";
+import {
+  cluster,
+  currentStep,
+  data,
+  index,
+  isRewound,
+  isStepOpen,
+  limit,
+  pace,
+  playing,
+  run,
+  seekEvent,
+} from "../player";
 import { titleMark } from "../scene";
 import { narrow } from "../view";
 import { isUntouched, Scenarios } from "./Actions";
@@ -23,7 +35,12 @@ const entries = computed(() =>
         event.type !== "mark" || (["stale", "conflict", "lost"].includes(event.kind) && pace.value.featured.has(event)),
     ),
 );
-const passed = computed(() => countWhile(entries.value, (event) => event.index <= index.value));
+/** The last event that the transcript shows. The reply to a command that was just sent does not wait for the picture. */
+const reached = computed(() => {
+  const isTyping = data.mode === "live" && (!currentStep.value || isStepOpen.value);
+  return isTyping && playing.value && !isRewound.value ? pace.value.indexAt(limit.value) : index.value;
+});
+const passed = computed(() => countWhile(entries.value, (event) => event.index <= reached.value));
 
 /** On a phone the transcript is out of sight. So its last output stands above the picture, unless that shows it. */
 const raised = computed(() => {

@@ -1,0 +1,89 @@
+// The strip below the stage: a slider for the clients, and what they have seen in the last seconds.
+import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
+import { number } from "../model/text";
+import type { TrafficSecond } from "../recording";
+import { controls, gone, runTimeSoon, send, target } from "../server";
+
+/** Requests per second. Going back replays them all, so the slider ends where that is still bearable. */
+const RATES = [0, 10, 20, 50, 100, 200, 500];
+/** src/sim/record/recorder/traffic.rs keeps as many. */
+const SECONDS = 30;
+
+export function Traffic() {
+  const { traffic = [], keeps_data } = controls.value;
+  // Reads repair replicas, so only a typed command starts clients on a data directory.
+  if (keeps_data && !traffic.some(({ ok, errors }) => ok + errors > 0)) return null;
+  const chart = (name: string, of: (second: TrafficSecond) => number | undefined, format: typeof perSecond) => (
+    <Chart name={name} values={traffic.map(of)} format={format} />
+  );
+  return (
+    <div class="traffic" role="group" aria-label={`Traffic of the last ${SECONDS} seconds`}>
+      {!keeps_data && <RateSlider />}
+      {chart("goodput", ({ ok }) => ok, perSecond)}
+      {chart("errors", ({ errors }) => errors, perSecond)}
+      {chart("p99", ({ p99_us }) => p99_us, milliseconds)}
+    </div>
+  );
+}
+
+const perSecond = (count: number) => `${number(count)}/s`;
+const milliseconds = (us: number) => `${number(Number((us / 1000).toPrecision(2)))} ms`;
+
+/** Draws a bar for each second, the latest on the right. */
+function Chart(props: { name: string; values: (number | undefined)[]; format: (value: number) => string }) {
+  const { name, values, format } = props;
+  const most = Math.max(0, ...values.map((value) => value ?? 0));
+  const last = values.at(-1);
+  const bars = values.map((value = 0, i) => `M${SECONDS - values.length + i} 1h.8v${-value / (most || 1)}h-.8z`);
+  return (
+    <figure class={name} title={`The most in the last ${SECONDS} seconds: ${format(most)}`}>
+      <figcaption>
+        {name} <b>{last === undefined ? "–" : format(last)}</b>
+      </figcaption>
+      <svg viewBox={`0 0 ${SECONDS} 1`} preserveAspectRatio="none" aria-hidden="true">
+        <path d={bars.join("")} />
+      </svg>
+    </figure>
+  );
+}
+
+function RateSlider() {
+  const { client_rate, traffic, inputs } = controls.value;
+  const dragged = useSignal<number>();
+  useEffect(() => void (dragged.value = undefined), [inputs]);
+
+  // Clients that wait for their responses have no set rate.
+  const { ok = 0, errors = 0 } = traffic?.at(-1) ?? {};
+  const actual = client_rate ?? (target.value.areClientsRunning ? Math.max(1, ok + errors) : 0);
+  const shown = dragged.value ?? actual;
+  const stop = RATES.findIndex((rate) => rate >= shown);
+
+  function release() {
+    const rate = dragged.value ?? actual;
+    if (rate === actual) return;
+    if (!rate) return send("clients stop");
+    // Without keys to read, the clients would write a thousand of their own.
+    const hasKeys = target.value.nodes.some(({ figures }) => figures?.keys);
+    send(`${hasKeys ? "" : "fill 10; "}clients --rate ${rate} --mix 100/0`);
+    runTimeSoon();
+  }
+
+  return (
+    <label>
+      <span>
+        traffic <b>{shown ? perSecond(shown) : "off"}</b>
+      </span>
+      <input
+        type="range"
+        aria-label="traffic"
+        aria-valuetext={`${shown} requests per second`}
+        max={RATES.length - 1}
+        value={stop < 0 ? RATES.length - 1 : stop}
+        disabled={gone.value}
+        onInput={(event) => (dragged.value = RATES[event.currentTarget.valueAsNumber])}
+        onChange={release}
+      />
+    </label>
+  );
+}
