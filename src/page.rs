@@ -202,7 +202,7 @@ pub struct Controls {
     /// The number of inputs that could have changed the session. It tells the page that an update
     /// is the result of its input, and not just of passing time.
     pub inputs: u64,
-    /// True if the last of them was a line for the past that only looked, and so ran in the present.
+    /// True if the last of them was a line for the past that only looked, and ran in the present.
     pub has_only_looked: bool,
     /// The requests per second that the running clients send, unless they wait for responses.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -4,8 +4,8 @@
 //! session: it handles one input at a time, lets virtual time pass between inputs, and publishes
 //! the new state after each input.
 //!
-//! Time passes in *ticks*, and only while a page is watching. Each tick sends a small [`Pulse`]. The
-//! state is much larger, and the page has to rebuild its model from it, so it follows less often.
+//! Time passes in *ticks*, and only while a page is watching. Each tick sends a small [`Pulse`].
+//! The state follows less often, because it is large and makes the page rebuild its model.
 
 use std::io::{self, Write};
 use std::path::Path;

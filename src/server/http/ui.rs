@@ -5,7 +5,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /` | the page |
-//! | `GET /updates` | server-sent events: each state and `pulse`, and `running` during a long input |
+//! | `GET /updates` | server-sent events: states, pulses, and `running` during a long input |
 //! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |

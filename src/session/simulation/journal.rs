@@ -49,7 +49,7 @@ pub struct Entry {
     pub id: u64,
     /// The command as it was typed. A paragraph has none.
     pub typed: Option<Typed>,
-    /// True for the `advance` of time that ran by itself on the page. Only replays and saved scripts
+    /// True for the `advance` of time that ran by itself on the page. Only replays and scripts
     /// need it. To the user it is no command, so recordings omit it and `back` does not count it.
     pub is_automatic: bool,
     pub action: Action,

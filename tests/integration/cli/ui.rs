@@ -210,7 +210,7 @@ fn running_time_sends_pulses_and_no_command() {
     assert!(ui.pulses.iter().any(|pulse| pulse["messages"].to_string().contains("response")));
     assert_eq!(ui.count("advance"), 0);
 
-    assert_eq!(ui.run("count")["speed"], 10.0);
+    assert_eq!(ui.run("keys")["speed"], 10.0);
     assert_eq!(ui.count("kvsim:client"), 0);
     assert!(replayable_script(&mut ui).contains("\nadvance "));
 }

@@ -161,7 +161,7 @@ export function toEnd() {
 }
 
 effect(() => {
-  if (playing.value && atEnd.value) isRewound.value = false;
+  if (isRewound.value && playing.value && atEnd.value) isRewound.value = false;
 });
 
 /** Goes to an event only to look at it. On a live page, the next command must not run there. */

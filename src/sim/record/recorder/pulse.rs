@@ -1,8 +1,8 @@
 //! Samples the messages of a [`Pulse`].
 //!
 //! Each message gets a random *rank*, and each kind of message keeps its lowest ranks. The kinds
-//! then take turns to fill the pulse, so one vote is not lost among a thousand gets. The messages of
-//! an operation share a rank, so a request tends to appear with its response.
+//! then take turns to fill the pulse, so one vote is not lost among a thousand gets. The messages
+//! of an operation share a rank, so a request tends to appear with its response.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { number } from "../model/text";
+import { isRewound } from "../player";
 import type { TrafficSecond } from "../recording";
 import { controls, gone, runTimeSoon, send, target } from "../server";
 
@@ -14,8 +15,10 @@ export function Traffic() {
   const { traffic = [], keeps_data } = controls.value;
   // Reads repair replicas, so only a typed command starts clients on a data directory.
   if (keeps_data && !traffic.some(({ ok, errors }) => ok + errors > 0)) return null;
+  // kvsim keeps these numbers only for the present.
+  const shown = isRewound.value ? [] : traffic;
   const chart = (name: string, of: (second: TrafficSecond) => number | undefined, format: typeof perSecond) => (
-    <Chart name={name} values={traffic.map(of)} format={format} />
+    <Chart name={name} values={shown.map(of)} format={format} />
   );
   return (
     <div class="traffic" role="group" aria-label={`Traffic of the last ${SECONDS} seconds`}>
