@@ -10,16 +10,18 @@
 mod chapters;
 mod goal;
 mod player;
+mod staging;
 mod unattended;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
-pub(crate) use self::chapters::{first_on_cluster, is_lesson, tour};
+pub(crate) use self::chapters::{first_on_cluster, is_lesson, read_part, tour};
 pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;
 pub(super) use self::player::Lesson;
+pub(crate) use self::staging::Staging;
 pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
 use kvsim_sim::api::Error;
 

@@ -11,6 +11,7 @@ use kvsim_sim::history::Verdict;
 
 use super::driver::Driver;
 use super::editor::LineEditor;
+use super::lessons::Staging;
 use super::lines::{Script, unreadable};
 use super::{Flow, Printer, Repl, SessionStatus, lessons};
 use crate::command::grammar::SessionCommand;
@@ -150,7 +151,7 @@ fn run_lines(
         repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
     // Only a trusted script may delete a data directory.
     let may_reset = !has_data_dir || matches!(access, FileAccess::Any);
-    let mut comments = String::new();
+    let mut comments = Comments::default();
     let mut chapters: u64 = 0;
 
     for (number, line) in (1..).zip(input) {
@@ -171,11 +172,10 @@ fn run_lines(
         // Comments become narration in the recording. They are collected up to the next command,
         // because a paragraph or a question takes several lines.
         let is_comment_or_blank = matches!(text.trim_ascii_start(), [] | [b'#', ..]);
-        if is_comment_or_blank && comments.len() + text.len() < MAX_COMMENT_BYTES {
-            comments.push_str(&String::from_utf8_lossy(text));
-            comments.push('\n');
-        } else if !comments.is_empty() {
-            narrate(repl, &mem::take(&mut comments), &access);
+        if is_comment_or_blank && comments.text.len() + text.len() < MAX_COMMENT_BYTES {
+            comments.push(number, text);
+        } else {
+            comments.narrate(repl, &access);
         }
 
         if text.starts_with(b"# chapter:") {
@@ -194,21 +194,52 @@ fn run_lines(
             return Ok(flow);
         }
     }
-    narrate(repl, &comments, &access);
+    comments.narrate(repl, &access);
     Ok(Flow::Continue)
 }
 
-/// Parses `comments` as a lesson, and adds its title, paragraphs and questions to the session's
-/// recording. Ignores parse errors.
-fn narrate(repl: &mut Repl, comments: &str, access: &FileAccess) {
-    let Some(simulation) = repl.current().simulation() else { return };
-    let Ok(chapters) = lessons::read(comments, "", access) else { return };
-    for chapter in chapters {
-        for event in chapter.steps.iter().filter_map(|step| step.event()) {
-            simulation.narrate(event);
+/// The comments of a script since its last command.
+#[derive(Default)]
+struct Comments {
+    text: String,
+    first_line: u64,
+    staging: Staging,
+}
+
+impl Comments {
+    fn push(&mut self, number: u64, line: &[u8]) {
+        if self.text.is_empty() {
+            self.first_line = number;
         }
-        if simulation.title.is_empty() {
-            simulation.title = chapter.title;
+        self.text.push_str(&String::from_utf8_lossy(line));
+        self.text.push('\n');
+    }
+
+    /// Parses the comments as a lesson, and moves its title, paragraphs and questions to the
+    /// session's recording.
+    fn narrate(&mut self, repl: &mut Repl, access: &FileAccess) {
+        if self.text.is_empty() {
+            return;
+        }
+        let text = mem::take(&mut self.text);
+        let Some(simulation) = repl.current().simulation() else { return };
+
+        match lessons::read_part(&text, self.first_line, "", access, &mut self.staging) {
+            Ok(chapters) => {
+                for chapter in chapters {
+                    for event in chapter.steps.iter().filter_map(|step| step.event()) {
+                        simulation.narrate(event);
+                    }
+                    if simulation.title.is_empty() {
+                        simulation.title = chapter.title;
+                    }
+                }
+            }
+            Err(problem) if text.contains("# scene:") || text.contains("# headline:") => {
+                repl.console.output.note(&problem);
+            }
+            // An ordinary comment may resemble another mark, such as `# hint:`, by chance.
+            Err(_) => {}
         }
     }
 }

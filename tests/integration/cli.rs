@@ -30,6 +30,7 @@ mod random_kills;
 mod readme;
 mod render;
 mod save;
+mod scenes;
 mod scripts;
 mod second_day;
 mod settings;

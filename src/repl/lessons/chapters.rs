@@ -4,8 +4,9 @@
 //! ```text
 //! # chapter: The ring
 //! # with: --nodes 4 --vnodes 1 --replicas 1
+//! # scene: ring
 //! #: A write goes straight to the key's primary.
-//! put apple red
+//! put apple v1
 //! # exercise: Remove one node, so that apple moves to node4.
 //! # goal: primary of apple = node4
 //! # solution: removenode node1
@@ -19,6 +20,7 @@ use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::ExerciseGoal;
+use super::staging::Staging;
 use crate::command::settings::{self, Overrides};
 use crate::command::{FileAccess, grammar, script_header};
 
@@ -44,6 +46,8 @@ pub struct Chapter {
 /// A part of a chapter.
 #[derive(Clone, Debug)]
 pub enum ChapterStep {
+    /// The [`RecordedEvent::Scene`] of the paragraph, question or exercise that follows.
+    Scene(RecordedEvent),
     /// A paragraph.
     Say(String),
     /// A conclusion.
@@ -184,6 +188,7 @@ impl ChapterStep {
     /// when they run.
     pub(crate) fn event(&self) -> Option<RecordedEvent> {
         Some(match self.clone() {
+            ChapterStep::Scene(event) => event,
             ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
             ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
             ChapterStep::Question(question) => RecordedEvent::Question(question),
@@ -199,6 +204,7 @@ impl ChapterStep {
     /// Returns the text that a terminal shows for the step.
     pub fn paragraphs(&self) -> Vec<String> {
         match self {
+            ChapterStep::Scene(_) => Vec::new(),
             ChapterStep::Say(text) => vec![text.clone()],
             ChapterStep::Conclude(text) => vec![format!("=> {text}")],
             ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
@@ -245,7 +251,7 @@ impl Chapter {
             Some(ChapterStep::Say(start) | ChapterStep::Conclude(start)) => append(start, text),
             Some(ChapterStep::Question(question)) => append(&mut question.text, text),
             Some(ChapterStep::Exercise(exercise)) => append(&mut exercise.text, text),
-            Some(ChapterStep::Type(..)) | None => {}
+            Some(ChapterStep::Scene(_) | ChapterStep::Type(..)) | None => {}
         }
     }
 
@@ -317,22 +323,39 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// # Errors
 /// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
+    let chapters = read_part(script, 1, name, access, &mut Staging::default())?;
+    if let [only] = chapters.as_slice()
+        && only.steps.is_empty()
+        && only.title == name
+    {
+        return Err("it contains no commands".to_owned());
+    }
+    Ok(chapters)
+}
+
+/// Parses the part of a script that begins at `first_line`. `staging` carries the scene from one
+/// part to the next.
+pub(crate) fn read_part(
+    script: &str,
+    first_line: u64,
+    name: &str,
+    access: &FileAccess,
+    staging: &mut Staging,
+) -> Result<Vec<Chapter>, String> {
     let mut parser = Parser {
         chapters: Vec::new(),
         chapter: Chapter { title: name.to_owned(), access: access.clone(), ..Chapter::default() },
         group: String::new(),
+        staging,
         last_mark: None,
         is_lesson: is_lesson(script),
     };
     let lines = script.trim_start_matches(BYTE_ORDER_MARK).lines();
-    for (number, line) in (1..).zip(lines) {
+    for (number, line) in (first_line..).zip(lines) {
         parser.read_line(line.trim()).map_err(|problem| format!("line {number}: {problem}"))?;
     }
 
     let Parser { mut chapters, chapter, .. } = parser;
-    if chapters.is_empty() && chapter.steps.is_empty() && chapter.title == name {
-        return Err("it contains no commands".to_owned());
-    }
     chapters.push(chapter);
 
     // Questions and exercises span several lines, so validate them last.
@@ -341,20 +364,21 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
 }
 
 /// Builds chapters from the lines of a script.
-struct Parser {
+struct Parser<'a> {
     /// The finished chapters.
     chapters: Vec<Chapter>,
     /// The chapter that is being read. The first one begins without a `# chapter:`.
     chapter: Chapter,
     /// The text of the last `# group:`, which applies to the chapters after it.
     group: String,
+    staging: &'a mut Staging,
     /// The mark of the previous line, if it had one.
     last_mark: Option<&'static str>,
     /// True if a misspelt mark is an error rather than a comment.
     is_lesson: bool,
 }
 
-impl Parser {
+impl Parser<'_> {
     /// Reads a marked comment, a command line, or a line to ignore.
     fn read_line(&mut self, line: &str) -> Result<(), String> {
         if let Some(mark) = MARKS.into_iter().find(|mark| line.starts_with(mark)) {
@@ -394,18 +418,23 @@ impl Parser {
             }
             "# with:" => chapter.header = script_header::read(text, &chapter.access)?,
 
+            // The marks that describe the picture of the next step.
+            "# scene:" => self.staging.set_scene(text)?,
+            "# headline:" => append(self.staging.headline()?, text),
+            "# clients:" => self.staging.set_clients(text)?,
+
             // The marks that begin a step. Adjacent lines with the same mark form one text.
             "#:" | "#=" | "# question:" | "# exercise:" if self.last_mark == Some(mark) => {
                 chapter.continue_last_step(text);
             }
-            "#:" => chapter.steps.push(ChapterStep::Say(text.to_owned())),
-            "#=" => chapter.steps.push(ChapterStep::Conclude(text.to_owned())),
-            "# question:" => chapter.steps.push(ChapterStep::Question(QuizQuestion {
+            "#:" => self.begin_step(ChapterStep::Say(text.to_owned())),
+            "#=" => self.begin_step(ChapterStep::Conclude(text.to_owned())),
+            "# question:" => self.begin_step(ChapterStep::Question(QuizQuestion {
                 text: text.to_owned(),
                 correct: NOT_GIVEN,
                 ..QuizQuestion::default()
             })),
-            "# exercise:" => chapter.steps.push(ChapterStep::Exercise(Exercise {
+            "# exercise:" => self.begin_step(ChapterStep::Exercise(Exercise {
                 text: text.to_owned(),
                 ..Exercise::default()
             })),
@@ -435,6 +464,14 @@ impl Parser {
         Ok(())
     }
 
+    /// Adds a paragraph, a question or an exercise, after its scene if it has one.
+    fn begin_step(&mut self, step: ChapterStep) {
+        if let Some(scene) = self.staging.next_scene() {
+            self.chapter.steps.push(ChapterStep::Scene(scene));
+        }
+        self.chapter.steps.push(step);
+    }
+
     /// Begins a chapter on a new cluster. If the current chapter has no steps yet, it only gets the
     /// new title, so a `# with:` before `# chapter:` still applies.
     fn begin_chapter(&mut self, title: &str) {
@@ -445,6 +482,7 @@ impl Parser {
         self.chapter.title = title.to_owned();
         self.chapter.group = self.group.clone();
         self.chapter.continues = false;
+        *self.staging = Staging::default();
     }
 }
 
@@ -478,9 +516,10 @@ fn validate(chapters: &[Chapter]) -> Result<(), String> {
 /// Some editors put this character at the beginning of a file.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 #[rustfmt::skip]
-const MARKS: [&str; 15] = [
+const MARKS: [&str; 18] = [
     "# group:", "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:",
     "# wrong:", "# why:", "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
+    "# scene:", "# headline:", "# clients:",
 ];
 /// The `correct` index of a question until its `# right:` is parsed.
 const NOT_GIVEN: usize = usize::MAX;

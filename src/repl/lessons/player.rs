@@ -367,7 +367,7 @@ impl Lesson {
                     print("=> Solved, because the goals were already met.", console)?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
-                Step::Say(_) | Step::Conclude(_) => {}
+                Step::Scene(_) | Step::Say(_) | Step::Conclude(_) => {}
             }
             self.step += 1;
         }

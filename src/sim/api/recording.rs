@@ -15,7 +15,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::{fmt, ops::AddAssign, sync::Arc};
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember};
 pub(crate) use self::placement::{SampleChange, content_id};
@@ -105,6 +105,17 @@ pub enum RecordedEvent {
     },
     /// A chapter begins, reusing the previous chapter's cluster.
     Chapter { text: String },
+    /// The picture of the paragraph, question or exercise that directly follows.
+    Scene {
+        name: SceneName,
+        /// The title of the picture.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        headline: Option<String>,
+        /// The coordinators of two clients, if the picture has two.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[cfg_attr(test, ts(as = "Option<_>"))]
+        clients: Vec<String>,
+    },
     /// A paragraph of a chapter.
     Say { text: String, conclusion: bool },
     /// A multiple-choice question.
@@ -320,6 +331,31 @@ impl RecordedEvent {
             stage: topology.stage().map(Stage::name),
         }
     }
+}
+
+/// What the page shows with its circle of nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub enum SceneName {
+    /// The ring, with its tokens and keys.
+    Ring,
+    /// The nodes alone.
+    Cluster,
+    /// The replicas that acknowledged a key's last write, and those that answered its last read.
+    Quorums,
+    /// The requests of two clients, in order of time.
+    Race,
+    /// Each node's view of a silent node.
+    Gossip,
+    /// The cache and the log of a node.
+    Inside,
+    /// The keys, the intents and the record of a transaction.
+    Commit,
+    /// The goodput of the clients.
+    Load,
+    /// The keys that a join or a removal moves.
+    Movement,
 }
 
 /// A plot of an answer.

@@ -75,9 +75,9 @@ fn claims_hold_for_every_seed() {
         let claims: [&[&str]; 8] = [
             &["apple * 1", "1=node1", "node1  primary", "node3 46.7%"],
             &["128 virtual nodes each", "node2  primary", "node3 20.7%"],
-            &["node2 (cache miss)", "node2 (cache hit)", "1 eviction", "2  peach = pink"],
-            &["  put apple = yellow", "\nyellow\nRead from node2 (cache miss) in "],
-            &["(node2 is down)", "\nyellow\nThis read is stale", "\ngreen\n", "Repaired node2"],
+            &["node2 (cache miss)", "node2 (cache hit)", "1 eviction", "2  peach = v1"],
+            &["  put apple = v2", "\nv2\nRead from node2 (cache miss) in "],
+            &["(node2 is down)", "\nv2\nThis read is stale", "\nv3\n", "Repaired node2"],
             &[" was elected leader\n", " as dead\n"],
             &["Node added: node5", "Node removed: node1"],
             &["and none failed.", " ok, 0 failed\n", "p99", "The cache hit rate is "],

@@ -21,7 +21,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
         "kill node1; restart node1",
     ),
     ("kill node3; kill node2", "kill node2; kill node4"),
-    ("put pear 1 --consistency 1", "put apple green --consistency quorum"),
+    ("put pear 1 --consistency 1", "put apple v3 --consistency quorum"),
     (
         "kill node3; put apple 2; restart node3; get apple --via node3 --consistency one",
         "kill node2; put apple 2; restart node2; get apple --via node2",
@@ -34,12 +34,12 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
     ("slow node5 2x; pause node5; advance 9s", "kill node5; advance 5s"),
     ("partition node1; advance 9s", "partition node1,node2,node3 | node4,node5; advance 9s"),
     (
-        "put cart milk,eggs --via node1; put cart milk,eggs --via node1 --consistency one",
-        "put cart milk,eggs --via node1",
+        "put seat bob --via node3; put seat bob --via node3 --consistency one",
+        "put seat bob --via node3",
     ),
     ("addnode x --zone west; kill zone:b", "addnode x --zone b; kill zone:a"),
     ("skew node4 -100ms; put apple 2 --via node4", "skew node5 -100ms; put apple 2 --via node5"),
-    ("put visits 8 --if 7", "put visits 8 --if 6"),
+    ("incr visits", "put visits 8 --if 6"),
     ("explain commit; goto 20.8s; kill node2", "commit; goto 20.1s; kill node2"),
     (
         "addnode a; addnode b --weight 1.1; addnode c; addnode d; clients 60 --mix 0/100 --for 2s; \
@@ -54,29 +54,31 @@ pub(crate) const SOLUTIONS: [(&str, &str); 20] = [
 ];
 
 /// Attempts that avoid the idea of a lesson, each with the number of that lesson.
-const LAZY_SOLUTIONS: [(usize, &str); 24] = [
+const LAZY_SOLUTIONS: [(usize, &str); 26] = [
     (1, "kill node1"),
     (2, "addnode c; addnode d; addnode e; addnode f; addnode g"),
     (3, "config vnodes 1; addnode node4"),
     (4, "config cache-entries 9; get d"),
     (4, "get d; get a; get d"),
-    (5, "put apple red"),
+    (5, "put apple v1"),
     (5, "config sync always"),
-    (7, "restart node1; put apple green"),
+    (7, "restart node1; put apple v3"),
     (8, "skew node2 -1s; get apple --via node2 --consistency one"),
-    (9, "put apple green --consistency all; explain put apple green --consistency all"),
+    (9, "put apple v3 --consistency all; explain put apple v3 --consistency all"),
     (9, "advance 2m"),
     (10, "get apple --via node2 --consistency one; advance 9s; advance 2m"),
     (11, "pause node5; advance 2500ms"),
     (12, "kill node1; advance 9s"),
-    (13, "heal; put cart milk,eggs --via node1"),
+    (13, "heal; put seat bob --via node3"),
     (14, "addnode node7 --zone c; kill node1; kill node2; kill node7"),
     (15, "put apple 1 --via node3; put apple 2 --via node4"),
     (16, "put visits 8"),
     (17, "commit; kill node2"),
     (17, "kill node2; commit"),
     (18, "addnode a; clients 60 --mix 100/0 --consistency one --for 2s; advance 3s"),
+    (18, "clients 120 --mix 0/100 --for 2s; advance 3s"),
     (19, "clients 60 --for 1s; advance 3s"),
+    (19, "addnode node10; clients 60 --mix 0/100 --for 2s --keys 1; advance 3s"),
     (20, "advance 6m"),
     (20, "clients stop; clients 1 --mix 100/0 --for 1s; advance 20s"),
 ];
@@ -318,10 +320,53 @@ fn gossip_lesson_spreads_news_in_steps() {
     assert_eq!(nodes, ["node1 and node6", "node3", "node2 and node5"], "{output}");
 }
 
+/// A student must not pass by always choosing one letter, or by following a cycle.
+#[test]
+fn right_answers_follow_no_pattern() {
+    let steps = lessons().into_iter().flat_map(|lesson| lesson.steps);
+    let answers: Vec<usize> = steps
+        .filter_map(|step| match step {
+            ChapterStep::Question(question) => Some(question.correct),
+            _ => None,
+        })
+        .collect();
+
+    for choice in 0..3 {
+        let count = answers.iter().filter(|answer| **answer == choice).count();
+        assert!(count * 4 >= answers.len(), "{choice} in {answers:?}");
+    }
+    for shift in 0..3 {
+        let guessed = answers.windows(2).filter(|pair| pair[1] == (pair[0] + shift) % 3).count();
+        assert!(guessed * 2 <= answers.len(), "{shift} in {answers:?}");
+    }
+}
+
+/// On the page, a colour stands for a node.
+#[test]
+fn lessons_use_no_colour_as_a_value() {
+    let text = format!("{:?}", lessons());
+    for word in text.split(|letter: char| !letter.is_alphabetic()) {
+        assert!(!["red", "green", "blue", "yellow", "pink", "black"].contains(&word), "{word}");
+    }
+}
+
+#[test]
+fn lessons_name_the_ideas_that_they_show() {
+    for (number, idea) in [
+        (1, "One machine is not enough"),
+        (8, "R + W > N"),
+        (9, "eventual consistency"),
+        (13, "CAP theorem"),
+    ] {
+        let output = played(&walkthrough(number)).replace('\n', " ");
+        assert!(output.contains(idea), "{output}");
+    }
+}
+
 #[test]
 fn partition_lesson_overrules_a_quorum() {
     let output = played(&walkthrough(13));
-    assert!(output.contains("kvsim> get cart --consistency all\nmilk,eggs\n"), "{output}");
+    assert!(output.contains("kvsim> get seat --via node1 --consistency all\nbob\n"), "{output}");
 }
 
 #[test]
@@ -530,7 +575,7 @@ fn lesson_is_isolated_from_session() {
 fn lesson_setup_cannot_be_undone() {
     let output = played("lesson 8; kill node2; a; back; goto 0s; put apple 2; again; get apple");
     for part in
-        ["Your commands were undone", "old value\nred\nRead from node2", "KV-E401", "KV-E142"]
+        ["Your commands were undone", "old value\nv1\nRead from node2", "KV-E401", "KV-E142"]
     {
         assert!(output.contains(part), "{part}: {output}");
     }

@@ -24,11 +24,14 @@ export type RecordingHeader = { title: string, seed?: string, event_hash?: strin
 
 export type RingMember = [name: string, vnodes: number, hue: number | null, zone?: string];
 
+export type SceneName = "ring" | "cluster" | "quorums" | "race" | "gossip" | "inside" | "commit" | "load" | "movement";
+
 export type Sides = { sides: Array<Array<string>>, one_way: boolean };
 
 export type TimedEvent = { virtual_us: number } & ({ "type": "command", text: string }
   | { "type": "answer", text: string, ok: boolean, plots?: Array<PlotImage> }
   | { "type": "chapter", text: string }
+  | { "type": "scene", name: SceneName, headline?: string, clients?: Array<string> }
   | { "type": "say", text: string, conclusion: boolean }
   | { "type": "question" } & QuizQuestion
   | { "type": "exercise", text: string, hint: string, solution: Array<string> }

@@ -250,7 +250,7 @@ pageTest("a picture uses no term before the lesson does", async (page, t) => {
   await continueTo(page, "Question");
   assert.doesNotMatch(await stage(), /needed/);
   await continueTo(page, "Exercise");
-  await button(page, "put apple green --consistency all").click();
+  await button(page, "put apple v3 --consistency all").click();
   await shows(page, ".quorum", "indeterminate");
   assert.doesNotMatch(await stage(), /hint/);
 });
@@ -262,7 +262,7 @@ pageTest("the cards show the subject of a lesson: zones, timestamps and keys", a
 
   await start(page, "Clocks");
   await continueTo(page, "Exercise");
-  for (const line of ["skew node3 -300ms", "put apple green --via node3"]) await button(page, line).click();
+  for (const line of ["skew node3 -300ms", "put apple v2 --via node3"]) await button(page, line).click();
   await shows(page, ".details-line", "has the timestamp 0.7");
   await shows(page, ".node .timestamp", "timestamp 1.0");
 

@@ -4,6 +4,8 @@ import type { Entry } from "./run";
 
 export interface Step {
   paragraph: Entry<"say" | "question" | "exercise">;
+  /** The picture that the lesson has chosen for this step. */
+  scene?: Entry<"scene">;
   events: Entry[];
   /** The positions at which the picture begins and ends. */
   start: number;
@@ -24,7 +26,9 @@ export function stepsOf(pace: Pace): Step[] {
     const shown = shownCommands(events).at(0);
     const opening = paragraph.type === "say" ? (shown ?? events[0]).index : (shown ?? paragraph).index;
     const start = pace.at[paragraph.type === "say" ? opening : Math.min(opening, paragraph.index)];
-    return { paragraph, events, start, end: Math.max(start, pace.before(first)) };
+    const previous = run.events[paragraph.index - 1];
+    const scene = previous?.type === "scene" ? previous : undefined;
+    return { paragraph, scene, events, start, end: Math.max(start, pace.before(first)) };
   });
 }
 
