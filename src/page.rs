@@ -172,10 +172,15 @@ pub struct LiveState {
 pub struct Controls {
     /// Virtual seconds per real second.
     pub speed: f64,
-    /// The step at which an open lesson waits: `question`, `exercise` or `end`.
+    /// The step at which an open lesson waits: `question`, `exercise`, `solved` or `end`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(type = "'question' | 'exercise' | 'end'", optional))]
+    #[cfg_attr(test, ts(type = "'question' | 'exercise' | 'solved' | 'end'", optional))]
     pub lesson: Option<&'static str>,
+    /// The number of the open lesson, if it is built in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lesson_number: Option<usize>,
+    /// The number of steps of the open lesson that the recording does not have yet.
+    pub steps_ahead: usize,
     /// The commands that the open exercise allows in its `# allowed:` line, each split into words.
     /// A word in capitals matches any word.
     #[serde(skip_serializing_if = "Vec::is_empty")]

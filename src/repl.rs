@@ -43,7 +43,6 @@ mod sweep;
 mod ui;
 mod watch;
 
-use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
@@ -53,7 +52,7 @@ use kvsim_sim::history::Verdict;
 use self::complete::KnownNames;
 use self::console::Console;
 use self::driver::Driver;
-use self::lessons::Lesson;
+use self::lessons::{Lesson, SolvedLessons};
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
@@ -81,8 +80,7 @@ pub(crate) struct Repl {
     session: Box<dyn Session>,
     /// The open lesson. It has its own session, and takes all commands until it is left.
     lesson: Option<Lesson>,
-    /// The numbers of the built-in lessons that were solved in this session.
-    solved_lessons: BTreeSet<usize>,
+    solved_lessons: SolvedLessons,
     /// The file of `--save`.
     save_at_end: Option<SaveTarget>,
     /// True if scripts and lessons may use any file.
@@ -120,11 +118,13 @@ impl Repl {
             };
 
             self.record_solved_lesson();
-            if self.lesson.as_ref().is_some_and(|lesson| lesson.is_over) {
-                self.lesson = None;
+            if let Some(lesson) = self.lesson.take_if(|lesson| lesson.is_over) {
                 // After `kvsim lesson`, no banner has introduced the session's cluster.
                 if !self.session.keeps_data() {
                     self.console.output.notice("This cluster is in memory, so it saves no data.");
+                }
+                if lesson.ends_course() {
+                    lessons::print_ending(&self.solved_lessons.numbers(), &mut self.console)?;
                 }
             }
             if flow != Flow::Continue {
@@ -195,7 +195,7 @@ impl Repl {
                 self.open_lesson(chapters, first.unwrap_or(0))?;
             }
             SessionCommand::Lesson { name: None } => {
-                let list = lessons::list_lessons(&self.solved_lessons, "lesson");
+                let list = lessons::list_lessons(&self.solved_lessons.numbers(), "lesson");
                 let result = self.current().answer(text.to_owned().into(), None, Ok(list));
                 driver.show(&mut self.console.output, Some("lesson"), &result)?;
             }
@@ -259,7 +259,7 @@ impl Repl {
             console,
             session,
             lesson: None,
-            solved_lessons: BTreeSet::new(),
+            solved_lessons: SolvedLessons::default(),
             save_at_end,
             trusts_scripts,
             sourcing: Vec::new(),

@@ -38,6 +38,8 @@ pub struct Console {
     data_dir: Option<PathBuf>,
     /// True if standard input is a pipe or a file that only `load -` reads.
     pub has_data_input: bool,
+    /// True while the input comes from the page of `kvsim ui`.
+    pub has_page: bool,
     /// True after `timing on`: each command reports its wall-clock time.
     is_timing: bool,
 }
@@ -61,6 +63,7 @@ impl Console {
                 options.input,
                 LineSource::File(_) | LineSource::Text(_) | LineSource::Shell(_)
             ) && !io::stdin().is_terminal(),
+            has_page: false,
             is_timing: false,
         }
     }

@@ -56,7 +56,7 @@ impl LineEditor {
             .color_mode(if has_color { ColorMode::Enabled } else { ColorMode::Disabled })
             .build();
         let mut editor = Editor::with_config(config.clone())?;
-        let history_file = history_file();
+        let history_file = state_file("history");
         if let Some(path) = &history_file {
             // The prompt works without its history too. The first line that cannot be saved reports
             // the problem.
@@ -216,16 +216,13 @@ fn after_prompt(line: &str) -> Option<&str> {
     if is_transaction { Some(rest) } else { None }
 }
 
-/// Returns `kvsim/history` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in
+/// Returns `kvsim/NAME` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in
 /// `%LOCALAPPDATA%`.
-fn history_file() -> Option<PathBuf> {
+pub(super) fn state_file(name: &str) -> Option<PathBuf> {
     let directories = etcetera::choose_base_strategy().ok()?;
-    let path = directories
-        .state_dir()
-        .unwrap_or_else(|| directories.cache_dir())
-        .join("kvsim")
-        .join("history");
-    // A symlink to /dev/null disables history. Saving would try to chmod the device.
+    let path =
+        directories.state_dir().unwrap_or_else(|| directories.cache_dir()).join("kvsim").join(name);
+    // A symlink to /dev/null disables the file. Saving the history would try to chmod the device.
     let is_special =
         path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     if path.is_absolute() && !is_special { Some(path) } else { None }

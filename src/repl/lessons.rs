@@ -10,10 +10,12 @@
 mod chapters;
 mod goal;
 mod player;
+mod solved;
 mod staging;
 mod unattended;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 
 pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
@@ -21,10 +23,12 @@ pub(crate) use self::chapters::{first_on_cluster, is_lesson, read_part, tour};
 pub(crate) use self::goal::ExerciseGoal;
 pub use self::goal::GoalStatus;
 pub(super) use self::player::Lesson;
+pub(crate) use self::solved::SolvedLessons;
 pub(crate) use self::staging::Staging;
 pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
 use kvsim_sim::api::Error;
 
+use super::console::Console;
 use super::lines::unreadable;
 use crate::command::paths::file_name;
 use crate::command::units::check_range;
@@ -81,6 +85,22 @@ pub(crate) fn list_lessons(solved: &BTreeSet<usize>, command: &str) -> Response 
     Response::Demonstrated(lines)
 }
 
+/// Prints the end of the course: what is solved, what is left, and what to try next.
+pub(super) fn print_ending(solved: &BTreeSet<usize>, console: &mut Console) -> io::Result<()> {
+    let count = lessons().len();
+    let unsolved = (1..=count).filter(|number| !solved.contains(number));
+    let left: Vec<String> = unsolved.map(|number| number.to_string()).collect();
+
+    let solved = count - left.len();
+    player::print("--- The end of the course ---", console)?;
+    player::print(&format!("You have solved {solved} of {count} lessons."), console)?;
+    if let Some(first) = left.first() {
+        let numbers = left.join(", ");
+        player::print(&format!("Still open: {numbers}. Continue with `lesson {first}`."), console)?;
+    }
+    player::print(AFTER_COURSE, console)
+}
+
 fn checkbox(is_checked: bool) -> &'static str {
     if is_checked { "[x]" } else { "[ ]" }
 }
@@ -95,6 +115,9 @@ pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
 }
 
+const AFTER_COURSE: &str = "Next, try to break a cluster of your own (`kvsim guide faults`), \
+                            measure one (`kvsim guide experiments`), or write a lesson \
+                            (`kvsim guide lessons`).";
 /// The maximum width of a chapter's output, in columns.
 pub(crate) const MAX_WIDTH: usize = 80;
 /// The default lesson seed. It is independent of the session's seed, so that every student gets the

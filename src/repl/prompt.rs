@@ -16,6 +16,7 @@ use rustyline::error::ReadlineError;
 
 use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, typed_in};
+use super::lessons::SolvedLessons;
 use super::{Flow, Printer, Repl, ReplError, SessionStatus, signal};
 use crate::command::CommandResult;
 use crate::session::input::LostStep;
@@ -30,6 +31,7 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     let editor =
         LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
     let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
+    repl.solved_lessons = SolvedLessons::for_user();
 
     while let Some(line) = prompt.read(repl)? {
         prompt.shows_tips = repl.lesson.is_none();

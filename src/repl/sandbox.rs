@@ -1,7 +1,6 @@
 //! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`,
 //! `kvsim lesson`, and `--save` of a campaign's seed.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -9,7 +8,7 @@ use kvsim_sim::cluster::Cluster;
 
 use super::console::Console;
 use super::editor::{self, LineEditor};
-use super::lessons::{self, Chapter, Lesson, read_chapters};
+use super::lessons::{self, Chapter, Lesson, SolvedLessons, read_chapters};
 use super::lines::Script;
 use super::{
     LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open, signal,
@@ -68,7 +67,8 @@ pub(crate) fn lesson(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
     let Some(name) = name else {
-        return print("lesson", &lessons::list_lessons(&BTreeSet::new(), "kvsim lesson"), options);
+        let solved = SolvedLessons::for_user().numbers();
+        return print("lesson", &lessons::list_lessons(&solved, "kvsim lesson"), options);
     };
     // `index` picks one of the built-in lessons. It is `None` for a file, whose chapters all count.
     let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;

@@ -20,7 +20,7 @@ use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
 use super::driver::{Driver, USE_TERMINAL, not_here};
-use super::lessons::{self, read_chapters};
+use super::lessons::{self, Lesson, SolvedLessons, read_chapters};
 use super::script::{self, Batch};
 use super::{
     LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus,
@@ -81,6 +81,8 @@ fn serve(
 
     // From here on the page shows the responses, which it takes from the recording.
     repl.console.set_output(Printer::silent());
+    repl.console.has_page = true;
+    repl.solved_lessons = SolvedLessons::for_user();
     let mut panel = Panel::default();
     if let LineSource::Text(line) = input
         && line == OPENING
@@ -278,7 +280,7 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
         notice: panel.notice.clone(),
         inputs: panel.inputs,
         has_only_looked: panel.has_only_looked,
-        solved: repl.solved_lessons.iter().copied().collect(),
+        solved: repl.solved_lessons.numbers().into_iter().collect(),
         keeps_data: repl.current().keeps_data(),
         ..Controls::default()
     };
@@ -287,6 +289,8 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
         controls.lesson = Some(lesson.waits_for());
         controls.allowed = lesson.allowed();
         controls.goals = lesson.goals().into_iter().map(|goal| (goal.text, goal.is_met)).collect();
+        controls.lesson_number = lesson.number();
+        controls.steps_ahead = lesson.steps_ahead();
         controls.has_next_lesson = lesson.has_next_chapter();
     }
 
@@ -366,17 +370,18 @@ fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
     let time_before = simulation.cluster().now();
     let title_before = simulation.title.clone();
     let could_redo = simulation.can_redo();
+    let step_before = repl.lesson.as_ref().map(Lesson::position);
     let old_notice = panel.notice.take();
 
     repl.run_typed(line, panel)?;
 
     // The line may have opened or left a lesson, so look the simulation up again.
-    let is_lesson = repl.lesson.is_some();
+    let step = repl.lesson.as_ref().map(Lesson::position);
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let can_redo = simulation.can_redo();
-    // Passing time would discard the undone commands, and a lesson must begin as it was written.
-    let has_started_over = is_lesson && simulation.cluster().now() < time_before;
-    if can_redo || has_started_over || simulation.title != title_before {
+    // Passing time would discard the undone commands, and a step must begin as it was written.
+    let has_started_over = step.is_some() && simulation.cluster().now() < time_before;
+    if can_redo || has_started_over || step != step_before || simulation.title != title_before {
         panel.speed = 0.0;
     }
     // Keep the old notice while the page's Undo still works, unless there is a new notice.

@@ -41,6 +41,7 @@ use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
 use self::player::Player;
 use self::replay::{ReplayError, replay};
+pub use self::time_travel::Bookmark;
 use super::input::{LostStep, Typed};
 use super::progress::{Progress, Report};
 use super::save::{SaveTarget, SessionExport};
@@ -70,6 +71,8 @@ pub struct Simulation {
     running_advance: Option<Entry>,
     /// The title of the recording.
     pub title: String,
+    /// True if `back` and `redo` count a read as a change, as they do in an exercise.
+    pub counts_reads: bool,
 }
 
 /// The settings that a simulation starts with.
@@ -142,6 +145,7 @@ impl Simulation {
             interrupt,
             running_advance: None,
             title: String::new(),
+            counts_reads: false,
         };
         Ok((simulation, opened))
     }

@@ -7,6 +7,7 @@ mod balance;
 pub(crate) mod bank;
 mod benchmark;
 mod check;
+mod course;
 mod demo;
 mod directory;
 mod effects;
@@ -48,10 +49,14 @@ use std::process::Output;
 use assert_cmd::Command;
 use serde_json::Value;
 
+/// The variable that names the directory of the history and the solved lessons.
+pub(crate) const STATE_HOME: &str = if cfg!(windows) { "LOCALAPPDATA" } else { "XDG_STATE_HOME" };
+
 /// The program in `folder`, without the user's environment.
 pub(crate) fn kvsim(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.current_dir(folder).env_remove("KVSIM_DATA_DIR");
+    command.env(STATE_HOME, env!("CARGO_TARGET_TMPDIR"));
     command
 }
 

@@ -11,9 +11,14 @@
 //!    as `hint` and `next`. [`Lesson::run`] runs any other statement on the lesson's cluster.
 //! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue.
 //!
+//! A terminal can scroll back, but the page shows one step at a time. So there a solved exercise
+//! waits for `next`, and the student can play on. The later steps were written for the solved
+//! cluster, so `next` first undoes that play.
+//!
 //! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
 //! it adds its text to the cluster's recording, which the browser page shows.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 
@@ -34,7 +39,7 @@ use crate::repl::driver::{Driver, not_here};
 use crate::repl::{Flow, Printer};
 use crate::session::input::{Input, parse_line};
 use crate::session::interrupt;
-use crate::session::simulation::{Simulation, SimulationOptions};
+use crate::session::simulation::{Bookmark, Simulation, SimulationOptions};
 
 /// A lesson in progress.
 pub struct Lesson {
@@ -51,8 +56,10 @@ pub struct Lesson {
     baseline: Baseline,
     /// The *checklist*, the exercise's goals and whether each is met, as it was last printed.
     shown_goals: Vec<GoalStatus>,
-    /// The number of this chapter's exercises that were solved rather than skipped.
-    solved_exercises: usize,
+    /// The steps of this chapter's exercises that were solved rather than skipped.
+    solved_exercises: BTreeSet<usize>,
+    /// The point at which the current exercise was solved, if the lesson has waited there.
+    solved_at: Option<Bookmark>,
 }
 
 /// A list of chapters, with the options for running them.
@@ -106,7 +113,8 @@ impl Course {
             step: 0,
             baseline,
             shown_goals: Vec::new(),
-            solved_exercises: 0,
+            solved_exercises: BTreeSet::new(),
+            solved_at: None,
         };
         // A chapter may continue on the cluster of the chapters before it, from `first` on. Replay
         // their commands quietly, to reach the state that they leave behind.
@@ -214,16 +222,14 @@ impl Lesson {
                 self.play_solution(&exercise.solution, console)?;
                 self.check_exercise(console)?;
             }
+            (Some(Step::Exercise(_)), LessonWord::Next) if self.is_solved() => {
+                self.continue_after_play(console)?;
+            }
 
             // The word has no special meaning at this step. There is no step at a chapter's end.
             (Some(_), LessonWord::Next) => self.play_from(self.step + 1, console)?,
-            (None, LessonWord::Next) if self.has_next_chapter() => {
-                self.go_to_chapter(self.chapter + 1, console)?;
-            }
-            (None, LessonWord::Next) | (_, LessonWord::Leave) => {
-                self.is_over = true;
-                print("You have left the lesson.", console)?;
-            }
+            (None, LessonWord::Next) => self.finish_chapter(console)?,
+            (_, LessonWord::Leave) => self.leave(console)?,
             (_, LessonWord::Again) => self.go_to_chapter(self.chapter, console)?,
             (_, LessonWord::Choice(_) | LessonWord::Hint | LessonWord::Solution) => {
                 self.say(self.help(), console)?;
@@ -247,27 +253,52 @@ impl Lesson {
         self.show_goals(console)
     }
 
-    /// Continues the lesson if its exercise is solved.
+    /// Ends the exercise if its goals are met. Without a page, the lesson then continues.
     pub fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
-        if self.exercise().is_none() || !self.unmet_goals().is_empty() {
+        if self.open_exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
         }
-        self.solved_exercises += 1;
+        self.solved_exercises.insert(self.step);
         self.show_goals(console)?;
         self.record_solved();
         print("=> Solved.", console)?;
+        if console.has_page {
+            self.solved_at = self.simulation.bookmark();
+            return Ok(());
+        }
         self.play_from(self.step + 1, console)
     }
 
     /// Returns the number of this lesson if it is built in and all its exercises are solved.
     pub fn solved_number(&self) -> Option<usize> {
         let chapter = &self.course.chapters[self.chapter];
-        if self.solved_exercises == chapter.exercises() { chapter.number } else { None }
+        if self.solved_exercises.len() == chapter.exercises() { self.number() } else { None }
+    }
+
+    /// Returns the number of this lesson if it is built in.
+    pub fn number(&self) -> Option<usize> {
+        self.course.chapters[self.chapter].number
+    }
+
+    /// Returns true at the end of the last built-in lesson.
+    pub fn ends_course(&self) -> bool {
+        self.number().is_some() && !self.has_next_chapter() && self.step().is_none()
+    }
+
+    /// Returns the indices of the current chapter and step.
+    pub fn position(&self) -> (usize, usize) {
+        (self.chapter, self.step)
+    }
+
+    /// Counts the paragraphs, questions and exercises that the chapter has not shown yet.
+    pub fn steps_ahead(&self) -> usize {
+        let later = self.course.chapters[self.chapter].steps.iter().skip(self.step + 1);
+        later.filter(|step| !matches!(step, Step::Scene(_) | Step::Type(..))).count()
     }
 
     /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
     pub fn refuses(&self, name: &str) -> bool {
-        let Some(exercise) = self.exercise() else { return false };
+        let Some(exercise) = self.open_exercise() else { return false };
         let Some(spec) = grammar::find(name) else { return false };
         // Ignore aliases such as `set`, which appear in hints as ordinary words.
         if spec.name != name {
@@ -295,10 +326,11 @@ impl Lesson {
         matches!(self.step(), Some(Step::Question(_)))
     }
 
-    /// Returns `question`, `exercise` or `end`.
+    /// Returns `question`, `exercise`, `solved` or `end`.
     pub fn waits_for(&self) -> &'static str {
         match self.step() {
             Some(Step::Question(_)) => "question",
+            Some(Step::Exercise(_)) if self.is_solved() => "solved",
             Some(Step::Exercise(_)) => "exercise",
             _ => "end",
         }
@@ -327,6 +359,30 @@ impl Lesson {
         Ok(())
     }
 
+    /// Undoes the commands since the exercise was solved, and goes on to the next step.
+    fn continue_after_play(&mut self, console: &mut Console) -> Result<(), CommandError> {
+        if let Some(solved_at) = self.solved_at
+            && self.simulation.return_to(solved_at)?
+        {
+            self.say(COMMANDS_UNDONE, console)?;
+        }
+        let is_last = self.steps_ahead() == 0;
+        self.play_from(self.step + 1, console)?;
+        if is_last { self.finish_chapter(console) } else { Ok(()) }
+    }
+
+    fn finish_chapter(&mut self, console: &mut Console) -> Result<(), CommandError> {
+        if self.has_next_chapter() {
+            return self.go_to_chapter(self.chapter + 1, console);
+        }
+        Ok(self.leave(console)?)
+    }
+
+    fn leave(&mut self, console: &mut Console) -> io::Result<()> {
+        self.is_over = true;
+        print("You have left the lesson.", console)
+    }
+
     fn play_chapter(&mut self, chapter: usize, console: &mut Console) -> Result<(), CommandError> {
         let Course { chapters, is_demo, .. } = self.course.clone();
         let Chapter { title, continues, .. } = &chapters[chapter];
@@ -338,7 +394,7 @@ impl Lesson {
             self.simulation.narrate(RecordedEvent::Chapter { text: title.clone() });
         }
         self.chapter = chapter;
-        self.solved_exercises = 0;
+        self.solved_exercises.clear();
         self.play_from(0, console)
     }
 
@@ -349,6 +405,7 @@ impl Lesson {
         console: &mut Console,
     ) -> Result<(), CommandError> {
         self.step = first;
+        self.solved_at = None;
         while let Some(step) = self.step().cloned() {
             // A goal that counts something counts only from the start of its exercise.
             if let Step::Exercise(_) = step {
@@ -362,7 +419,7 @@ impl Lesson {
                     self.say("[`kvsim lesson FILE` waits for your answer here]", console)?;
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.solved_exercises += 1;
+                    self.solved_exercises.insert(self.step);
                     self.record_solved();
                     print("=> Solved, because the goals were already met.", console)?;
                 }
@@ -374,6 +431,8 @@ impl Lesson {
 
         // The user must not undo the lesson's own commands: the following steps depend on them.
         self.simulation.set_checkpoint();
+        // A read can spoil an exercise, for example by evicting a value or repairing a replica.
+        self.simulation.counts_reads = self.exercise().is_some();
         self.show_goals(console)?;
         self.show_commands(console)?;
         Ok(print(self.help(), console)?)
@@ -441,7 +500,7 @@ impl Lesson {
     ) -> Result<(), CommandError> {
         // The following steps were written for the cluster as it was when the question was asked.
         if self.simulation.return_to_checkpoint()? {
-            self.say("Your commands were undone so that the lesson can continue.", console)?;
+            self.say(COMMANDS_UNDONE, console)?;
         }
         if let Some(choice) = choice {
             self.simulation.narrate(RecordedEvent::Choice { choice });
@@ -489,7 +548,7 @@ impl Lesson {
                 "type `again` to start over, or `leave` to return to your own cluster".to_owned();
             return Err(UsageError::NotHere { command: "reset", place: "a lesson", instead });
         }
-        let Some(exercise) = self.exercise() else { return Ok(()) };
+        let Some(exercise) = self.open_exercise() else { return Ok(()) };
 
         // `explain put k v` really runs the put, so it counts as `put` with the arguments `k v`.
         let name = match command {
@@ -517,6 +576,17 @@ impl Lesson {
 
     pub(super) fn exercise(&self) -> Option<&Exercise> {
         if let Step::Exercise(exercise) = self.step()? { Some(exercise) } else { None }
+    }
+
+    /// Returns the current exercise, unless it is solved.
+    fn open_exercise(&self) -> Option<&Exercise> {
+        if self.is_solved() { None } else { self.exercise() }
+    }
+
+    /// Returns true while the lesson waits at a solved exercise. Undoing the move that solved the
+    /// exercise opens it again.
+    fn is_solved(&self) -> bool {
+        self.solved_at.is_some_and(|solved_at| self.simulation.has_passed(solved_at))
     }
 
     /// Returns true unless this is the last chapter.
@@ -563,7 +633,7 @@ impl Lesson {
             None if self.has_next_chapter() => {
                 "[end of the lesson: type `next`, `again`, `leave` or any command]"
             }
-            None => "[end of the last lesson: type `again`, `leave` or any command]",
+            None => "[end of the last lesson: type `next` to finish, `again` or any command]",
         }
     }
 
@@ -649,6 +719,7 @@ impl Driver for Teacher {
 /// lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
+const COMMANDS_UNDONE: &str = "Your commands were undone so that the lesson can continue.";
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and `hint` and `solution` \
                                help with an exercise. `again` starts over, `next` skips ahead, \
                                and `leave` returns to your own cluster.";

@@ -14,8 +14,8 @@
 //! ```
 //!
 //! The *past* is what the present cluster has run: the done entries, and then the detour. `back`
-//! and `redo` count only [changes](is_change), and take the reads between them along. The entries
-//! before the *checkpoint*, such as those of a lesson, cannot be undone.
+//! and `redo` count only [changes](Simulation::is_change), and take the reads between them along.
+//! The entries before the *checkpoint*, such as those of a lesson, cannot be undone.
 //!
 //! While the web page lets time run, its `advance` is missing from the journal, so all travel
 //! starts with [`Simulation::stop_time`]. `Simulation::execute` does that for typed commands. The
@@ -37,6 +37,10 @@ use crate::command::response::Direction;
 use crate::command::{CommandError, CommandResult, Response, UsageError};
 use crate::session::progress::{NoProgress, Progress};
 
+/// A point in the past: the id of the entry that ends there.
+#[derive(Clone, Copy)]
+pub struct Bookmark(u64);
+
 impl Simulation {
     /// Undoes the last `count` changes, and everything after them.
     pub(super) fn back(&mut self, count: usize, progress: &mut dyn Progress) -> CommandResult {
@@ -45,7 +49,7 @@ impl Simulation {
         }
 
         let past = self.replayable_past().map_err(cannot_go_back)?;
-        let changes = changes(&past, self.journal.checkpoint());
+        let changes = self.changes(&past, self.journal.checkpoint());
         let Some(&first_undone) = changes.iter().nth_back(count - 1) else {
             return Err(
                 UsageError::NothingToUndo { requested: count, available: changes.len() }.into()
@@ -87,7 +91,7 @@ impl Simulation {
             let requested = count.unwrap_or(1);
             return Err(UsageError::NothingToRedo { requested, available: 0 }.into());
         }
-        let changes = changes(undone, 0);
+        let changes = self.changes(undone, 0);
         // If `goto` has undone only reads, they count as one change, so that they can be redone.
         let available = changes.len().max(1);
         let count = count.unwrap_or(available);
@@ -132,9 +136,9 @@ impl Simulation {
         self.check_may_travel().is_ok()
     }
 
-    /// Returns true if `back` has a change to undo. Reads do not count.
+    /// Returns true if `back` has a change to undo.
     pub fn can_go_back(&self) -> bool {
-        self.journal.past().skip(self.journal.checkpoint()).any(is_change)
+        self.journal.past().skip(self.journal.checkpoint()).any(|entry| self.is_change(entry))
     }
 
     pub fn can_redo(&self) -> bool {
@@ -229,11 +233,39 @@ impl Simulation {
     /// Goes back to the checkpoint, and leaves nothing to redo. If no command since the checkpoint
     /// had an effect, those commands stay in the past, and this returns false.
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
+        self.return_to_first(self.journal.checkpoint())
+    }
+
+    /// Returns the end of the last entry, if there is one.
+    pub fn bookmark(&self) -> Option<Bookmark> {
+        self.journal.past().next_back().map(|entry| Bookmark(entry.id))
+    }
+
+    /// Returns false if the user has gone back to before `bookmark`.
+    pub fn has_passed(&self, bookmark: Bookmark) -> bool {
+        self.count_entries_until(bookmark).is_some()
+    }
+
+    /// Like [`Simulation::return_to_checkpoint`], for a bookmark that has been passed.
+    pub fn return_to(&mut self, bookmark: Bookmark) -> Result<bool, CommandError> {
+        match self.count_entries_until(bookmark) {
+            Some(count) => self.return_to_first(count),
+            None => Ok(false),
+        }
+    }
+
+    fn count_entries_until(&self, Bookmark(id): Bookmark) -> Option<usize> {
+        self.journal.past().position(|entry| entry.id == id).map(|index| index + 1)
+    }
+
+    /// Keeps the first `count` entries of the past, and discards the others if any had an effect.
+    fn return_to_first(&mut self, count: usize) -> Result<bool, CommandError> {
         self.stop_time();
         let mut past = self.replayable_past().map_err(cannot_go_back)?;
-        let since_checkpoint = past.split_off(self.journal.checkpoint());
-        let has_changed = since_checkpoint.iter().any(Entry::had_effect);
+        let has_changed = past.split_off(count).iter().any(Entry::had_effect);
         if has_changed {
+            // Some of the kept entries may be in the detour, which the cursor cannot enter.
+            self.journal.discard_undone();
             let cursor = past.len();
             self.rebuild(self.config_for(&past), cursor, past, &mut NoProgress)
                 .map_err(cannot_go_back)?;
@@ -375,22 +407,23 @@ impl Simulation {
             notes,
         }
     }
-}
 
-/// Returns the indices of the entries that `back` and `redo` count, from `first` on.
-fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
-    (first..entries.len()).filter(|index| is_change(&entries[*index])).collect()
+    /// Returns the indices of the entries that `back` and `redo` count, from `first` on.
+    fn changes(&self, entries: &[Entry], first: usize) -> Vec<usize> {
+        (first..entries.len()).filter(|index| self.is_change(&entries[*index])).collect()
+    }
+
+    /// Returns true for a command that changed something or tried to, such as a write that failed.
+    fn is_change(&self, entry: &Entry) -> bool {
+        let least = if self.counts_reads { Impact::Read } else { Impact::Attempt };
+        entry.is_command() && entry.outcome.impact >= least
+    }
 }
 
 /// Returns the index of the entry with which the last `count` commands of `past` begin.
 fn start_of_last_commands(past: &[Entry], count: usize) -> usize {
     let newest_first = (0..past.len()).rev().filter(|index| past[*index].is_command());
     newest_first.take(count).last().unwrap_or(past.len())
-}
-
-/// Returns true for a command that changed something or tried to, such as a write that failed.
-fn is_change(entry: &Entry) -> bool {
-    entry.is_command() && entry.outcome.impact >= Impact::Attempt
 }
 
 fn cannot_go_back(error: ReplayError) -> CommandError {

@@ -105,9 +105,7 @@ fn byte_order_mark_is_no_part_of_the_first_line() {
 fn history_needs_no_home_variable() {
     let folder = tempdir().unwrap();
     let mut prompt = kvsim(folder.path());
-    prompt
-        .env_remove("HOME")
-        .env(if cfg!(windows) { "LOCALAPPDATA" } else { "XDG_STATE_HOME" }, folder.path());
+    prompt.env_remove("HOME").env(super::STATE_HOME, folder.path());
     prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
     assert!(fs::read_to_string(folder.path().join("kvsim/history")).unwrap().contains("put a 1"));
 }

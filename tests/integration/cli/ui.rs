@@ -52,6 +52,7 @@ impl Ui {
 
     fn spawn(command: &mut Command) -> Ui {
         let folder = tempfile::tempdir().unwrap();
+        command.env("XDG_STATE_HOME", folder.path());
         command.current_dir(folder.path()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.spawn().unwrap();
         let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
@@ -466,6 +467,50 @@ fn lesson_reports_choice_goals_and_progress() {
 }
 
 #[test]
+fn lesson_continues_from_the_solved_cluster() {
+    let mut ui = Ui::start(&[]);
+    // The `back` leaves an undone command, so the reads that solve the exercise are a detour.
+    let solved = ui.run("lesson 4; c; get d; back; get a; get d");
+    assert_eq!(solved["lesson"], "solved");
+    assert_eq!(solved["steps_ahead"], 4);
+
+    assert_eq!(ui.run("get x; kill node1")["lesson"], "solved");
+    assert_eq!(ui.count("node1 is down"), 1);
+    assert_eq!(ui.run("next")["lesson"], "question");
+    assert_eq!([ui.count("kill node1"), ui.count("get a")], [0, 1]);
+    assert_eq!(ui.events.iter().filter(|event| event["type"] == "solved").count(), 1);
+}
+
+#[test]
+fn undo_reopens_a_solved_exercise() {
+    let mut ui = Ui::start(&[]);
+    ui.run("lesson 5; c; kill node1 --power-loss; restart node1");
+    for (line, state) in [("back", "exercise"), ("redo", "solved"), ("again", "exercise")] {
+        assert_eq!(ui.run(line)["lesson"], state, "{line}");
+    }
+    // Solving the first exercise twice does not solve the second one.
+    assert_eq!(ui.run("solution")["solved"], serde_json::json!([]));
+}
+
+#[test]
+fn next_leaves_a_lesson_that_ends_with_its_exercise() {
+    let directory = tempfile::tempdir().unwrap();
+    let own = directory.path().join("own");
+    fs::write(&own, "# exercise: Write.\n# goal: writes = 1\n").unwrap();
+    let mut ui = Ui::start(&[own.to_str().unwrap()]);
+    assert_eq!(ui.run("put a 1")["lesson"], "solved");
+    assert_eq!(ui.run("next")["lesson"], Value::Null);
+}
+
+#[test]
+fn lesson_starts_paused() {
+    let mut ui = Ui::start(&[]);
+    ui.post("/speed", "1");
+    ui.wait(|update| update["speed"] == 1.0);
+    assert_eq!(ui.run("lesson 17")["speed"], 0.0);
+}
+
+#[test]
 fn replayed_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1; advance 9s; goto 1s; addnode node4");
@@ -487,8 +532,14 @@ fn lessons_accept_only_correct_solutions() {
         assert_eq!(ui.run(&format!("lesson {number}"))["lesson"], "question");
         let answers = opening_answers(number);
         assert_eq!(ui.run(&format!("{answers}; {wrong}"))["lesson"], "exercise", "{wrong}");
+        ui.run("again");
+        for command in right.split("; ") {
+            if ui.run(command)["lesson"] == "solved" {
+                ui.run("next");
+            }
+        }
         // The letter answers a closing question, if there is one.
-        assert_eq!(ui.run(&format!("again; {right}; a"))["lesson"], "end", "{right}");
+        assert_eq!(ui.run("a")["lesson"], "end", "{right}");
         let solved = ui.events.iter().filter(|event| event["type"] == "solved");
         assert_eq!(solved.count(), exercises(number));
     }

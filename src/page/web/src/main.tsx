@@ -1,6 +1,7 @@
 // The page. model/ computes from a recording, picture/ shows the cluster, and panels/ has everything around it.
 import { effect } from "@preact/signals";
 import { render } from "preact";
+import { followAddress } from "./address";
 import { onKey } from "./keyboard";
 import type { Step } from "./model/steps";
 import { Actions } from "./panels/Actions";
@@ -105,6 +106,7 @@ if (data.mode === "findings") {
 } else {
   if (chapters.length) openChapter(0);
   if (data.mode !== "saved") connect();
+  if (data.mode === "live") followAddress(data.lessons.length);
   effect(() => void (document.title = heading.value || "kvsim"));
   addEventListener("keydown", onKey);
   render(<Page />, root);

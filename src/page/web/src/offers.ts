@@ -1,6 +1,6 @@
 // The commands that get a control. A lesson hides those that it would refuse or undo.
 import { computed } from "@preact/signals";
-import { lesson } from "./player";
+import { lesson, stepNumber, steps } from "./player";
 import { controls } from "./server";
 
 /** The commands that need no argument. */
@@ -15,9 +15,15 @@ export const spelledOut = computed(() =>
     .map((form) => form.join(" ")),
 );
 
+/** True if kvsim has passed the step on screen. A command would not act on the cluster in the picture. */
+const isBehind = computed(() => stepNumber.value < steps.value.length - 1);
+
+/** True if the exercise on screen takes commands, which it still does when it is solved. */
+export const isAtExercise = computed(() => !isBehind.value && ["exercise", "solved"].includes(lesson.value ?? ""));
+
 export function isOffered(line: string): boolean {
   // The answer to a question undoes the commands before it.
-  if (lesson.value === "question") return false;
+  if (isBehind.value || lesson.value === "question") return false;
   const words = line.split(" ");
   const fits = (form: string[]) =>
     (form.length === 1 || form.length === words.length) &&

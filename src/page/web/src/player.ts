@@ -103,7 +103,7 @@ effect(() => {
   if (data.mode === "live" && hasSteps.value) history.replaceState({ title: title.value, step: stepNumber.value }, "");
 });
 
-const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice", "solved").length;
+const progressOf = ({ run }: Pace) => run.all("say", "question", "exercise", "choice").length;
 
 /** Takes an update from the server. The first one is shown at its end, and a new lesson at its first step. */
 export function receive(update: Update) {

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { after, test } from "node:test";
+import { after, beforeEach, test } from "node:test";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
@@ -21,7 +21,11 @@ after(async () => {
   rmSync(cwd, { recursive: true });
 });
 
-const kvsim = (...args) => execFileSync(KVSIM, args, { cwd, encoding: "utf8", stdio: "pipe" });
+/** Each test gets an environment without solved lessons, and leaves those of the user alone. */
+let env = { ...process.env, XDG_STATE_HOME: cwd };
+beforeEach(() => (env = { ...env, XDG_STATE_HOME: mkdtempSync(join(cwd, "state-")) }));
+
+const kvsim = (...args) => execFileSync(KVSIM, args, { cwd, env, encoding: "utf8", stdio: "pipe" });
 
 /** Returns the answers to some commands, as `--format json` prints them. */
 export const json = (...args) =>
@@ -54,7 +58,7 @@ export function write(name, text) {
 
 /** Starts a server that ends with the test. Returns it and the first address that it prints. */
 export async function serve(t, ...args) {
-  const server = spawn(KVSIM, args, { cwd, stdio: ["ignore", "pipe", "ignore"] });
+  const server = spawn(KVSIM, args, { cwd, env, stdio: ["ignore", "pipe", "ignore"] });
   t.after(() => server.kill());
   for await (const line of createInterface(server.stdout)) {
     const [url] = line.match(/http:\/\/[\d.:]+(\/\?token=\w+)?/) ?? [];

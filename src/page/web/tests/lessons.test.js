@@ -33,6 +33,13 @@ async function start(page, title) {
   await shows(page, "h1", title);
 }
 
+/** Continues, and waits for the next step. After an exercise, kvsim has yet to send it. */
+async function next(page) {
+  const before = await page.textContent(".remaining");
+  await button(page, "Continue").click();
+  await page.locator(".remaining").getByText(before, { exact: true }).waitFor({ state: "detached" });
+}
+
 /** Continues to the next step of a kind, and answers the questions on the way. */
 async function continueTo(page, wanted) {
   for (let kind; (kind = await kindOfStep(page)) !== wanted; await button(page, "Continue").click()) {
@@ -50,7 +57,7 @@ async function solve(page, solutions) {
     for (const line of solution) await button(page.locator(".step-text"), line).click();
     await shows(page, ".verdict", "Solved");
     assert.ok(!(await goals(page)).includes("not met"));
-    await button(page, "Continue").click();
+    await next(page);
   }
   while (await button(page, "Continue").count()) {
     if ((await kindOfStep(page)) === "Question") await page.locator(".step-text .choice").last().click();
@@ -67,8 +74,7 @@ pageTest("every lesson is solved without typing, and the list shows it", async (
     assert.equal(await page.locator(".lessons small").count(), i + 1, title);
     await button(page, i + 1 < LESSONS.length ? "Next lesson" : "Finish").click();
   }
-  await page.locator("#prompt").waitFor();
-  await button(page, "Lessons").click();
+  await shows(page, ".lessons[open]", /The end of the course.*solved 20 of 20 lessons.Next,/);
   await assertAccessible(page);
 });
 
@@ -93,6 +99,7 @@ pageTest("the first lesson is solved by keyboard alone", async (page, t) => {
     if (kind === "Question" || kind === "Exercise") await verdict(page);
     assert.equal(await focused(), "Continue");
     await page.keyboard.press("Enter");
+    if (kind === "Exercise") await page.locator(".verdict").waitFor({ state: "detached" });
   }
   assert.equal(await page.locator(".lessons small").count(), 1);
 });
@@ -177,7 +184,7 @@ pageTest("on a phone, the first exercise has its buttons and its whole ring in s
 
   await button(page, "removenode node1").click();
   await shows(page, ".caption h2", "apple belongs on node4");
-  const result = await node(page, "node4").boundingBox();
+  const result = await page.locator(".dial").boundingBox();
   assert.ok(result.y + result.height <= buttons.y);
 });
 
@@ -209,21 +216,117 @@ pageTest("with reduced motion, a step shows its finished picture at once", async
   await page.waitForFunction(() => document.getAnimations().some(({ effect }) => effect.target.matches(".tile.row0")));
 });
 
-pageTest("a dead end shows the way back, also after a reload, and is no part of the solution", async (page, t) => {
+pageTest("Undo takes back a read, also after a reload, and nothing calls the student stuck", async (page, t) => {
   await openCourse(page, t);
   await start(page, "The cache");
   await continueTo(page, "Exercise");
-  assert.equal(await page.locator(".way-back").count(), 0);
+  assert.ok(await button(page, "Undo").isDisabled());
   await button(page, "get d").click();
-  await shows(page, ".way-back", "Start over");
-  await page.reload();
-  await shows(page, ".way-back", "Start over");
+  await shows(page, ".goals .met", "d is in the cache");
+  assert.doesNotMatch(await page.innerText(".lesson"), /Stuck/);
 
-  await button(page, "Start over").click();
-  await page.locator(".way-back").waitFor({ state: "detached" });
+  await page.reload();
+  await button(page, "Undo").click();
+  await shows(page, ".goals .met", "a is in the cache");
   for (const line of ["get c", "get a", "get d"]) await button(page, line).click();
   await verdict(page);
   assert.equal(await page.textContent(".verdict code"), "get a; get d");
+});
+
+pageTest("a solved exercise keeps its controls, and the lesson continues from the solution", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Replicas");
+  await continueTo(page, "Exercise");
+  for (const line of ["kill node2", "kill node3"]) await button(page, line).click();
+  await verdict(page);
+  await button(page, "Undo").click();
+  await page.locator(".verdict").waitFor({ state: "detached" });
+  assert.equal(await kindOfStep(page), "Exercise");
+
+  await button(page, "kill node3").click();
+  await verdict(page);
+  await button(page, "kill node4").click();
+  await page.locator('.node.down[title^="node4,"]').waitFor();
+  await assertAccessible(page);
+  await next(page);
+  await shows(page, ".paragraph", "apple can still be read");
+  assert.equal(await page.locator(".node.down").count(), 3);
+});
+
+pageTest("a step says how many remain, also beyond a question", async (page, t) => {
+  await page.goto((await serve(t, "ui", "--no-open", write("paced.kvsim", PACED))).url);
+  await shows(page, ".remaining", "4 more steps");
+  await continueTo(page, "Exercise");
+  await shows(page, ".remaining", /^1 more step$/);
+  await button(page, "Show the solution").click();
+  await next(page);
+  await shows(page, ".remaining", "Last step");
+});
+
+pageTest("the address names the lesson, and Back and Forward follow it", async (page, t) => {
+  await openCourse(page, t);
+  const home = page.url();
+  const isAt = async (number) => {
+    await (number ? shows(page, "h1", `Lesson ${number} of`) : page.locator("main.live").waitFor());
+    assert.equal(page.url(), number ? `${home}#lesson-${number}` : home);
+  };
+  await start(page, "Quorums");
+  await isAt(7);
+  await start(page, "Gossip");
+  await next(page);
+  await page.reload();
+  await isAt(11);
+  assert.equal(await kindOfStep(page), "Step 2");
+
+  for (const [move, number] of [
+    ["goBack", 7],
+    ["goBack", undefined],
+    ["goForward", 7],
+    ["goForward", 11],
+  ]) {
+    await page[move]();
+    await isAt(number);
+  }
+
+  // A pasted address opens its lesson in the open page and in a new one. One without a lesson joins the open one.
+  await page.goto(`${home}#lesson-2`);
+  await isAt(2);
+  for (const hash of ["#lesson-5", "", "#lesson-99"]) {
+    await page.goto("about:blank");
+    await page.goto(home + hash);
+    await isAt(5);
+  }
+});
+
+pageTest("progress survives a restart, and the ending says what is left", async (page, t) => {
+  await page.emulateMedia({ reducedMotion: "reduce" });
+  const server = await openUi(page, t);
+  await start(page, LESSONS[0].title);
+  await solve(page, LESSONS[0].solutions);
+  server.kill();
+
+  await openUi(page, t);
+  await start(page, LESSONS.at(-1).title);
+  await solve(page, LESSONS.at(-1).solutions);
+  await button(page, "Finish").click();
+  await shows(page, ".lessons[open]", /The end of the course.*solved 2 of 20.*still open.*Next,/);
+  assert.equal(await page.locator(".lessons small").count(), 2);
+});
+
+pageTest("a hint is seen to travel, and changes its replica", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Hints and repair");
+  await next(page);
+  await next(page);
+  await node(page, "node2").filter({ hasText: "v2" }).waitFor();
+  // The arrow keys stop only at the events that are played slowly.
+  const captions = [];
+  for (let stop = 0; stop < 5; stop++) {
+    await page.keyboard.press("ArrowLeft");
+    await page.evaluate(() => new Promise(requestAnimationFrame));
+    captions.push(await page.innerText(".caption"));
+  }
+  assert.match(captions.join(), /overwrites “v1” with “v2”.*node2 receives “hint v2” from node3/s);
 });
 
 pageTest("a picture uses no term before the lesson does", async (page, t) => {

@@ -3,7 +3,7 @@ import { computed, useSignal } from "@preact/signals";
 import { layer, LOADING } from "../layers";
 import { isDown } from "../model/cluster";
 import { quoted } from "../model/text";
-import { isOffered, spelledOut } from "../offers";
+import { isAtExercise, isOffered, spelledOut } from "../offers";
 import { cluster, data, lesson, run } from "../player";
 import { controls, gone, send, target } from "../server";
 import { focus, loaded } from "../scene";
@@ -135,7 +135,7 @@ export function Actions() {
           {buttons(LATENCIES_MS.map((ms) => `latency ${ms}ms`))}
         </div>
       )}
-      {lesson.value === "exercise" && <Sliders />}
+      {isAtExercise.value && <Sliders />}
       {!lesson.value && !isUntouched.value && !controls.value.keeps_data && <Scenarios />}
     </section>
   );

@@ -1,3 +1,4 @@
+import { useSignal, useSignalEffect } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
@@ -6,7 +7,7 @@ import type { ListedLesson } from "../recording";
 import { controls, gone, refusal, save, sendInPresent } from "../server";
 import { chapter, chapters, dark, openChapter } from "../view";
 import { KeyFinder } from "./KeyFinder";
-import { IconButton, MarkSymbol } from "./parts";
+import { IconButton, MarkSymbol, Prose } from "./parts";
 
 export function Header() {
   const { seed } = run.value.recording;
@@ -59,10 +60,13 @@ export const ThemeButton = () => (
 );
 
 function lessonNumber(): string {
-  const lessons = data.mode === "live" && lesson.value ? data.lessons : [];
-  const at = lessons.findIndex(({ title }) => title === heading.value);
-  return at < 0 ? "" : `Lesson ${at + 1} of ${lessons.length}: `;
+  const number = controls.value.lesson_number;
+  return data.mode === "live" && number ? `Lesson ${number} of ${data.lessons.length}: ` : "";
 }
+
+const AFTER_COURSE =
+  "Next, close this list and try to break a cluster of your own. In a terminal, `kvsim guide experiments` shows how " +
+  "to measure one, and `kvsim guide lessons` how to write a lesson.";
 
 function Lessons({ lessons }: { lessons: ListedLesson[] }) {
   const dialog = useRef<HTMLDialogElement>(null);
@@ -72,12 +76,34 @@ function Lessons({ lessons }: { lessons: ListedLesson[] }) {
     // The open lesson may be chosen again, and then the update looks like any other.
     if (currentStep.value) openStep(0);
   };
+  const solved = numbered.filter(({ number }) => controls.value.solved?.includes(number));
+
+  // The list is also the ending, and opens when the student leaves the last lesson at its end.
+  const isEnding = useSignal(false);
+  const wasAtEnd = useRef(false);
+  useSignalEffect(() => {
+    const { lesson, lesson_number } = controls.value;
+    if (wasAtEnd.current && !lesson) {
+      isEnding.value = true;
+      dialog.current!.showModal();
+    }
+    wasAtEnd.current = lesson === "end" && lesson_number === lessons.length;
+  });
   return (
     <>
       <button onClick={() => dialog.current!.showModal()}>Lessons</button>
-      <dialog ref={dialog} class="lessons" aria-label="Lessons">
+      <dialog ref={dialog} class="lessons" aria-label="Lessons" onClose={() => (isEnding.value = false)}>
         <form method="dialog">
-          <h2>Lessons</h2>
+          <h2>{isEnding.value ? "The end of the course" : "Lessons"}</h2>
+          <p>
+            You have solved {solved.length} of {lessons.length} lessons.
+            {isEnding.value && solved.length < lessons.length && " Those without a tick are still open."}
+          </p>
+          {isEnding.value && (
+            <p class="conclusion">
+              <Prose text={AFTER_COURSE} />
+            </p>
+          )}
           <div>
             {[...new Set(lessons.map(({ group }) => group))].map((name) => (
               <div role="group" aria-label={name}>
@@ -87,7 +113,7 @@ function Lessons({ lessons }: { lessons: ListedLesson[] }) {
                   .map(({ title, number }) => (
                     <button
                       class="choice"
-                      aria-current={!!lesson.value && title === heading.value}
+                      aria-current={number === controls.value.lesson_number}
                       onClick={() => start(number)}
                     >
                       <code>{number}</code> <span>{title}</span>{" "}

@@ -1,8 +1,10 @@
 // One step of a lesson, with its buttons. kvsim judges a live lesson; a saved file judges its questions itself.
-import { useSignal } from "@preact/signals";
+import { computed, useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Entry } from "../model/run";
 import { lastOf, type Step } from "../model/steps";
+import { counted } from "../model/text";
+import { isAtExercise } from "../offers";
 import { answers, data, index, isStepOpen, openStep, playing, run, stepNumber, steps } from "../player";
 import { operation } from "../scene";
 import { controls, gone, nextStep, sendInPresent } from "../server";
@@ -10,6 +12,9 @@ import { chapter, chapters, closedScene, openChapter, resetView } from "../view"
 import { Actions } from "./Actions";
 import { Answer } from "./Answer";
 import { classes, Prose, words } from "./parts";
+
+/** The number of steps after the one on screen. kvsim sends steps only up to the one at which it waits. */
+const remaining = computed(() => steps.value.length - 1 - stepNumber.value + (controls.value.steps_ahead ?? 0));
 
 export function Lesson({ step }: { step: Step }) {
   const { paragraph } = step;
@@ -32,7 +37,10 @@ export function Lesson({ step }: { step: Step }) {
   return (
     <section class="lesson" aria-label="Lesson">
       <div class="step-text" ref={text} tabIndex={-1} aria-live="polite">
-        <h2>{{ say: `Step ${stepNumber.value + 1}`, question: "Question", exercise: "Exercise" }[paragraph.type]}</h2>
+        <hgroup>
+          <h2>{{ say: `Step ${stepNumber.value + 1}`, question: "Question", exercise: "Exercise" }[paragraph.type]}</h2>
+          <p class="remaining">{remaining.value ? counted(remaining.value, "more step") : "Last step"}</p>
+        </hgroup>
         <p class={classes({ paragraph: true, conclusion: paragraph.type === "say" && paragraph.conclusion })}>
           <Prose text={paragraph.text} />
         </p>
@@ -62,7 +70,7 @@ function nextAction(): [string, (() => void) | undefined] {
   const { paragraph } = steps.value[stepNumber.value];
   // An exercise cannot be solved in a saved file.
   if (isStepOpen.value && (data.mode === "live" || paragraph.type === "question")) return ["Continue", undefined];
-  if (stepNumber.value + 1 < steps.value.length) return ["Continue", nextStep];
+  if (remaining.value) return ["Continue", nextStep];
   if (data.mode === "live")
     return [controls.value.has_next_lesson ? "Next lesson" : "Finish", gone.value ? undefined : nextStep];
   return chapter.value + 1 < chapters.length
@@ -113,6 +121,8 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
   const isLive = data.mode === "live";
   const solved = isOpen ? undefined : lastOf(step, "solved");
   const goals = solved?.goals.map((text) => [text, true] as const) ?? (isOpen ? controls.value.goals : []) ?? [];
+  const hasSolution = exercise.solution.length > 0;
+  const showSolution = () => (isLive ? sendInPresent("solution") : reveal(exercise, 0));
   const link = (label: string, onClick: () => void, isEnabled = true) => (
     <button class="link" disabled={!isEnabled || gone.value} onClick={onClick}>
       {label}
@@ -132,24 +142,20 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
           ))}
         </ul>
       )}
-      {isOpen && isLive && <Actions />}
+      {isAtExercise.value && <Actions />}
       {isOpen && !isLive && (
         <p class="note">
           This file only plays a recording. Run <code>kvsim ui</code> to try the exercise.
         </p>
       )}
-      {isOpen && (
+      {(isOpen || isAtExercise.value) && (
         <div class="buttons aids">
-          {exercise.hint && link("Hint", () => (showsHint.value = !showsHint.value))}
+          {isOpen && exercise.hint && link("Hint", () => (showsHint.value = !showsHint.value))}
           {isLive && link("Undo", () => sendInPresent("back"), controls.value.can_go_back)}
           {isLive && link("Start over", () => sendInPresent("again"))}
-          {exercise.solution.length > 0
-            ? link("Show the solution", () => (isLive ? sendInPresent("solution") : reveal(exercise, 0)))
-            : isLive && link("Skip", nextStep)}
+          {isOpen && hasSolution && link("Show the solution", showSolution)}
+          {isOpen && !hasSolution && isLive && link("Skip", nextStep)}
         </div>
-      )}
-      {isOpen && isLive && hasActed(step) && (
-        <p class="note way-back">Stuck? An earlier move can block a goal. Start over takes all moves back.</p>
       )}
       {isOpen && showsHint.value && (
         <p class="verdict">
@@ -159,7 +165,7 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
       {solved && (
         <p class="verdict">
           {isLive && <b>Solved. </b>}
-          {exercise.solution.length > 0 && (
+          {hasSolution && (
             <>
               A solution: <code>{words(solutionOf(exercise))}</code>
             </>
@@ -169,10 +175,6 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
     </>
   );
 }
-
-/** A read counts too: it can spoil an exercise, although `back` does not undo it. */
-const hasActed = ({ events, paragraph }: Step) =>
-  events.some((event) => event.type === "command" && event.index > paragraph.index && event.text !== "back");
 
 const solutionOf = ({ solution }: Entry<"exercise">) =>
   solution.map((line) => line.replace(/ +# output hidden$/, "")).join("; ");
