@@ -332,6 +332,8 @@ fn assert_offers(backend: &mut dyn CommandBackend, offered: &[Feature]) {
             let result = match run(backend, line).map_err(|error| error.code()) {
                 // A condition that fails was supported too.
                 Ok(_) | Err(Some(ErrorCode::ConditionFailed)) => Ok(()),
+                // Without such a node, `keys node1` is taken for a prefix that lacks its `*`.
+                Err(Some(ErrorCode::UnknownNode)) if backend.node_names().is_empty() => continue,
                 Err(code) => Err(code),
             };
             assert_eq!(result, expected, "{line}");

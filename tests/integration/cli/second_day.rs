@@ -63,7 +63,7 @@ fn script_says_that_it_ignores_data_dir_variable() {
         text(&command.output().expect("the program").stderr)
     };
 
-    assert!(notes(&[]).contains("note: KVSIM_DATA_DIR applies only to the prompt"));
+    assert!(notes(&[]).contains("note: KVSIM_DATA_DIR does not apply to scripts"));
     assert!(!notes(&["--ephemeral"]).contains("KVSIM_DATA_DIR"));
     assert!(!notes(&["--data-dir", "other"]).contains("KVSIM_DATA_DIR"));
 }

@@ -312,7 +312,7 @@ fn damaged_log_is_refused_or_restored() {
         opened.notes
     );
     assert!(
-        opened.notes.iter().any(|note| note.contains("restored from the other replicas")),
+        opened.notes.iter().any(|note| note.contains("copied what the other replicas have")),
         "{:?}",
         opened.notes
     );

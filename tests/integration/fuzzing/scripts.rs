@@ -185,7 +185,8 @@ fn filled(word: &str, supply: &mut Supply<'_>) -> String {
 pub const FORMS: &[&str] = &[
     "put KEY VALUE", "put KEY VALUE --via NODE --consistency LEVEL", "put KEY VALUE --ttl SPAN",
     "put KEY VALUE", "get KEY", "get KEY --via NODE --consistency LEVEL", "get -q KEY",
-    "exists KEY", "del KEY", "del KEY --via NODE",
+    "exists KEY", "del KEY", "del KEY --via NODE", "del KEY KEY KEY", "ttl KEY", "keys k*",
+    "kill NODE NODE", "restart all", "pause NODE NODE", "resume all", "slow zone:a FACTOR",
     "mput KEY VALUE KEY VALUE KEY VALUE --consistency LEVEL", "mget KEY KEY KEY",
     "explain put KEY VALUE", "explain get KEY", "incr KEY", "incr GOOD_KEY --via NODE",
     "put KEY VALUE --if VALUE", "put KEY VALUE --if-absent", "explain incr GOOD_KEY", "fill 3",

@@ -83,9 +83,10 @@ pub fn judge_back(bytes: &[u8]) {
     };
     let is_in_transaction = first(&before_last, "commit")["code"] != "KV-E401";
     let has_played = first(&after_last, "clock") != first(&before_last, "clock");
-    let is_read = ["get ", "mget ", "exists ", "explain get ", "check --history"]
-        .iter()
-        .any(|name| last.starts_with(name));
+    // `check --history` stops the clients, which is a change.
+    let has_stopped_clients = answers.iter().any(|object| object["command"] == "clients");
+    let reads = ["get ", "mget ", "exists ", "ttl ", "explain get ", "check --history"];
+    let is_read = reads.iter().any(|name| last.starts_with(name)) && !has_stopped_clients;
     // A commit that fails has ended its transaction, and a switch that fails has spoiled one.
     let is_change = last.contains("commit") || last.starts_with("switch");
     let is_refused =
