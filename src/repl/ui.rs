@@ -4,7 +4,7 @@
 //! session: it handles one input at a time, lets virtual time pass between inputs, and publishes
 //! the new state after each input.
 //!
-//! Time passes in *ticks*, and only while a page is watching. Each tick sends a small [`Pulse`].
+//! Time passes in *ticks*, and only while a page is watching. Each tick sends a small pulse.
 //! The state follows less often, because it is large and makes the page rebuild its model.
 
 use std::io::{self, Write};
@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::Load;
-use kvsim_sim::api::recording::Pulse;
 use tempfile::TempPath;
 
 use super::complete::{self, KnownNames};
@@ -34,6 +33,7 @@ use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiSe
 use crate::session::Session;
 use crate::session::input::{LostStep, parse_typed};
 use crate::session::progress::NoProgress;
+use crate::session::simulation::Simulation;
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.
@@ -187,10 +187,16 @@ impl LivePage {
                 }
                 Err(RecvTimeoutError::Timeout) => {
                     next_tick = clock.now() + TICK;
-                    if panel.speed == 0.0 || !self.server.is_watched() {
+                    let runs = panel.speed > 0.0 && self.server.is_watched();
+                    if runs {
+                        run_tick(repl, panel, &clock, next_tick)?;
+                    }
+                    // It covers the commands since the last tick too. During a pause it is dropped,
+                    // because it would be outdated when time runs again.
+                    let pulse = repl.current().simulation().and_then(Simulation::take_pulse);
+                    if !runs {
                         continue;
                     }
-                    let pulse = run_tick(repl, panel, &clock, next_tick)?;
                     if clock.now() >= next_state {
                         self.publish(repl, panel);
                         next_state = clock.now() + STATE_INTERVAL;
@@ -397,21 +403,19 @@ fn run_tick(
     panel: &mut Panel,
     clock: &MonotonicClock,
     deadline: Time,
-) -> io::Result<Option<Pulse>> {
+) -> io::Result<()> {
     repl.console.interrupt.set(false);
-    let Some(simulation) = repl.current().simulation() else { return Ok(None) };
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
 
     // Rounded up, or time would stand still at a very low speed.
     let micros = (TICK.as_micros() as f64 * panel.speed).ceil() as u64;
     let mut remaining = Duration::from_micros(micros);
-    let pulse = simulation.sample(|simulation| {
-        while remaining > Duration::ZERO && clock.now() < deadline {
-            let is_automatic = true;
-            simulation.run_time(remaining.min(SLICE), is_automatic);
-            simulation.report_finished_work();
-            remaining = remaining - SLICE;
-        }
-    });
+    while remaining > Duration::ZERO && clock.now() < deadline {
+        let is_automatic = true;
+        simulation.run_time(remaining.min(SLICE), is_automatic);
+        simulation.report_finished_work();
+        remaining = remaining - SLICE;
+    }
     let reports = simulation.take_reports();
     repl.console.report(reports, panel)?;
 
@@ -422,7 +426,7 @@ fn run_tick(
         repl.lesson = None;
     }
     repl.record_solved_lesson();
-    Ok(pulse)
+    Ok(())
 }
 
 /// The first line of a new session. The page labels up to twelve keys, so a scenario can add more.

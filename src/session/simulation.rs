@@ -426,11 +426,9 @@ impl Simulation {
         self.running_advance = Some(entry);
     }
 
-    /// Returns the pulse of the time that passes in `run`, if the cluster is recording.
-    pub fn sample(&mut self, run: impl FnOnce(&mut Simulation)) -> Option<Pulse> {
-        self.player.cluster.records().begin_pulse();
-        run(self);
-        self.player.cluster.records().end_pulse()
+    /// Returns the pulse since the last call, if the cluster is recording.
+    pub fn take_pulse(&mut self) -> Option<Pulse> {
+        self.player.cluster.records().take_pulse()
     }
 
     /// Ends the `advance` of [`Simulation::run_time`] if background work has finished, so that its

@@ -52,16 +52,10 @@ impl Records<'_> {
         }
     }
 
-    /// Starts to sample messages for a [`Pulse`], if the cluster is recording.
-    pub fn begin_pulse(&mut self) {
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.begin_pulse();
-        }
-    }
-
-    /// Returns the pulse since [`Records::begin_pulse`], if one has begun.
-    pub fn end_pulse(&mut self) -> Option<Pulse> {
-        self.observers.recorder.as_mut()?.end_pulse(self.world)
+    /// Returns the [`Pulse`] since the last call, if the cluster is recording. The first call
+    /// starts the sampling.
+    pub fn take_pulse(&mut self) -> Option<Pulse> {
+        Some(self.observers.recorder.as_mut()?.take_pulse(self.world))
     }
 
     /// Traces the cache lookups and WAL appends of a request that has just started, for its

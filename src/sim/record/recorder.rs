@@ -95,7 +95,7 @@ pub(crate) struct Recorder {
     held_versions: HeldVersions,
     /// The numbers of anomalies that the recording has counted so far.
     anomalies: AnomalyCounts,
-    /// Present during a pulse.
+    /// Absent until a live page asks for its first pulse.
     pulse: Option<PulseSampler>,
     pub(crate) traffic: Traffic,
 }
@@ -181,12 +181,8 @@ impl Recorder {
         Recording { header, events }
     }
 
-    pub fn begin_pulse(&mut self) {
-        self.pulse = Some(PulseSampler::default());
-    }
-
-    pub fn end_pulse(&mut self, world: &World) -> Option<Pulse> {
-        Some(self.pulse.take()?.finish(world))
+    pub fn take_pulse(&mut self, world: &World) -> Pulse {
+        self.pulse.replace(PulseSampler::default()).unwrap_or_default().finish(world)
     }
 
     /// Notes that a setting has changed, which may have fsynced WALs or emptied caches.

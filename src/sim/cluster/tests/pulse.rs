@@ -19,10 +19,10 @@ fn with_readers(rate: usize) -> Cluster {
 
 /// Returns a pulse for each tenth of a second.
 fn pulses(cluster: &mut Cluster, seconds: usize) -> Vec<Pulse> {
+    cluster.records().take_pulse();
     let tick = |_| {
-        cluster.records().begin_pulse();
         cluster.advance(Duration::from_millis(100));
-        cluster.records().end_pulse().unwrap()
+        cluster.records().take_pulse().unwrap()
     };
     (0..10 * seconds).map(tick).collect()
 }
