@@ -40,9 +40,9 @@ use std::sync::Arc;
 
 use kvsim_core::node::NodeEvent;
 use kvsim_core::protocol::agent::AgentEvent;
-use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use kvsim_core::protocol::envelope::{Body, Envelope, MessageKind, OperationId, RequestId};
 use kvsim_core::protocol::hints::HintOutcome;
-use kvsim_core::protocol::membership::MembershipEvent;
+use kvsim_core::protocol::membership::{MemberState, MembershipEvent};
 use kvsim_core::protocol::message::{Origin, Reply, Request};
 use kvsim_core::types::{Key, NodeId, Time};
 
@@ -488,7 +488,9 @@ impl Recorder {
         // The tape keeps or drops an operation's messages together with the operation. Any other
         // message is a group of its own.
         if op.is_none() && envelope.travels() {
-            let pool = if envelope.is_chatter() {
+            let pool = if is_rumor(world, envelope) {
+                Pool::Rumors
+            } else if envelope.is_chatter() {
                 Pool::Gossip
             } else if envelope.key().is_some_and(|key| self.follows(key)) {
                 Pool::TypedKeys
@@ -543,6 +545,19 @@ fn mark(kind: MarkKind, text: String) -> RecordedEvent {
 
 fn key_text(key: &Key) -> AsText<ShortKey> {
     AsText(ShortKey(key.clone()))
+}
+
+/// Returns true for gossip between two running nodes that disagree on who is suspect or dead.
+fn is_rumor(world: &World, envelope: &Envelope) -> bool {
+    let doubts_of = |id| {
+        let states = world.hosts.agent(id)?.membership().states(world.monotonic());
+        let doubts = states.filter(|(.., state)| *state != MemberState::Up);
+        Some(doubts.map(|(id, .., state)| (id, state)))
+    };
+    envelope.kind() == MessageKind::Gossip
+        && doubts_of(envelope.from)
+            .zip(doubts_of(envelope.to))
+            .is_some_and(|(from, to)| from.ne(to))
 }
 
 /// Returns the client operation that a message belongs to, if any.

@@ -109,6 +109,8 @@ pub(super) struct Admission {
 pub(super) enum Pool {
     /// Gossip and heartbeats.
     Gossip,
+    /// Gossip between nodes that disagree on who is suspect or dead.
+    Rumors,
     /// Messages of elections, hints, repairs and ring changes.
     Background,
     /// Hints and background messages for the keys of typed operations.
@@ -134,11 +136,12 @@ impl Pool {
     fn max_bytes(self, is_over_budget: bool) -> usize {
         if is_over_budget {
             return match self {
-                Pool::Gossip | Pool::Background => 5_000,
+                Pool::Gossip | Pool::Rumors | Pool::Background => 5_000,
                 _ => 15_000,
             };
         }
         match self {
+            Pool::Rumors => 15_000,
             Pool::Gossip | Pool::Background | Pool::TypedKeys => 55_000,
             Pool::Operations => 130_000,
             Pool::Failed | Pool::Stale | Pool::Conflict | Pool::Lost | Pool::Explained => {
