@@ -24,6 +24,8 @@ import "../../svg/ring/ring.css";
 import "./styles/page.css";
 import "./styles/stage.css";
 import "./styles/picture.css";
+import "./styles/circle.css";
+import "./styles/race.css";
 import "./styles/load.css";
 import "./styles/commit.css";
 import "./styles/inside.css";

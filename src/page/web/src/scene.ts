@@ -1,11 +1,11 @@
-// The content of the picture: the ring, the key in focus, and the request or the ring change that it is about.
+// The scene that the picture shows, and its content: the ring, the key in focus, the request on the wires and so on.
 import { computed } from "@preact/signals";
 import { layer, LOADING } from "./layers";
-import type { Operation } from "./model/run";
+import { acknowledgements, type Operation } from "./model/run";
 import { Load } from "./model/load";
 import { cluster, currentStep, data, index, run } from "./player";
-import type { Layers } from "./recording";
-import { chosenKey, closedScene, draft, openNode, preview, stable } from "./view";
+import type { Layers, SceneName } from "./recording";
+import { chosenKey, draft, openNode, preview, replacedScene, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
 export function loaded<T>(compute: () => T | undefined | typeof LOADING) {
@@ -42,7 +42,7 @@ export const wantedKey = computed(
 /** The request that the wires show. */
 export const operation = computed((): Operation | undefined => {
   const { start } = cluster.value;
-  return start && start.key === wantedKey.value && !draft.value && !load.value
+  return start && start.key === wantedKey.value && !["preview", "load", "movement"].includes(scene.value)
     ? run.value.operations.get(start.op)
     : undefined;
 });
@@ -79,72 +79,32 @@ const hues = stable(() => cluster.value.nodes.map(({ name, hue }) => [name, hue]
 export const hueOf = (node: string) =>
   hues.value.find(([name]) => name === node)?.[1] ?? focus.value?.replicas.find(([name]) => name === node)?.[1];
 
-/** The join or the removal that fills the picture. */
-export const movement = computed(() => {
+/** `preview` is the ring while a slider is dragged. */
+export type Scene = SceneName | "preview";
+
+const hasLogs = computed(() => run.value.all("log").length > 0);
+const hasQueues = computed(() => run.value.all("queues").length > 0);
+const nodeNamed = (name?: string) =>
+  cluster.value.nodes.find((node) => node.name.toLowerCase() === name?.toLowerCase());
+
+/** The node that `cache` or `log` has named, or else the only node. */
+const inspected = computed(() => {
+  const { nodes, inspected } = cluster.value;
+  return hasLogs.value ? (nodeNamed(inspected) ?? (nodes.length === 1 ? nodes[0] : undefined)) : undefined;
+});
+const clicked = computed(() => (hasLogs.value ? nodeNamed(openNode.value) : undefined));
+
+/** The last join or removal, with its drawings. In a lesson, that of an earlier step would seem to be the result. */
+const lastMovement = computed(() => {
   const event = cluster.value.moved;
-  if (!event || event.id === closedScene.value || chosenKey.value || draft.value || openNode.value) return undefined;
-  // The numbers of an earlier ring change would seem to be the student's result.
-  const paragraph = currentStep.value?.paragraph;
-  if (paragraph?.type === "exercise" && event.index < paragraph.index) return undefined;
+  const step = currentStep.value;
+  if (!event || (step?.paragraph.type === "exercise" && event.index < step.paragraph.index)) return undefined;
   const drawn = layer("moved", event.id);
   return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
 });
 
-const hasLogs = computed(() => run.value.all("log").length > 0);
-const hasQueues = computed(() => run.value.all("queues").length > 0);
-
-/** The node that `cache` or `log` names. Or else the only node, whose ring says nothing, unless its queue matters. */
-export const inspected = computed(() => {
-  const { command, nodes, commit, asked } = cluster.value;
-  if (!hasLogs.value || asked || chosenKey.value || draft.value || movement.value) return undefined;
-  const named = /^(?:cache|log)\s+(\S+)/i.exec(command?.text ?? "")?.[1].toLowerCase();
-  const only = nodes.length === 1 && !hasQueues.value && !commit ? nodes[0] : undefined;
-  return nodes.find(({ name }) => name.toLowerCase() === named) ?? only;
-});
-
-/** The node whose cache and log take the place of the ring. */
-export const inside = computed(() => {
-  const clicked = hasLogs.value && !draft.value && cluster.value.nodes.find(({ name }) => name === openNode.value);
-  if (clicked) return clicked;
-  return ["inside", "clients", "commit"].includes(closedScene.value ?? "") ? undefined : inspected.value;
-});
-
-const clients = computed(() => cluster.value.clients);
-const wholeLoad = computed(() => clients.value && new Load(run.value, clients.value));
-
-/** The clients that fill the picture. They give way to whatever the viewer asks for. */
-export const load = computed(() => {
-  const { start, asked, nodes, areClientsRunning } = cluster.value;
-  // In a lesson, one request to the only node says less than the curve.
-  const keepsCurve = currentStep.value && areClientsRunning && nodes.length === 1;
-  const isCovered =
-    (start && !start.sample && !keepsCurve) || asked || chosenKey.value || draft.value || movement.value;
-  return isCovered || inside.value || closedScene.value === "clients" ? undefined : wholeLoad.value;
-});
-
-/** The commit whose keys take the place of the ring. */
-export const commit = computed(() => {
-  const isCovered = cluster.value.asked || chosenKey.value || draft.value || movement.value || load.value;
-  return isCovered || inside.value || closedScene.value === "commit" ? undefined : cluster.value.commit;
-});
-
-const hasPlacement = computed(() => run.value.all("focus").length > 0);
-
-/** True if the present step of a lesson is about requests or faults, and not about the ring. */
-export const isAboutNodes = computed(() => {
-  if (!currentStep.value || chosenKey.value || draft.value) return false;
-  if (movement.value || inside.value || load.value || commit.value) return false;
-  // With one replica, a request needs no messages between the nodes.
-  if (cluster.value.ring?.replicas === 1) return false;
-  return (cluster.value.subject ?? (hasPlacement.value ? "ring" : "nodes")) === "nodes";
-});
-
-/** The nodes and their messages then get the whole stage. */
-export const hidesRing = computed(() => isAboutNodes.value && !closedScene.value);
-
-/** The node that has fallen silent, and since when. A lesson that has no keys shows what the others think of it. */
-export const silent = stable(() => {
-  if (!hidesRing.value || cluster.value.key || cluster.value.asked) return undefined;
+/** The node that has fallen silent last, and since when. */
+const lastSilent = stable(() => {
   const silenced = run.value.all("node", "network").flatMap((event) => {
     if (event.index > index.value) return [];
     if (event.type === "node") return ["down", "paused"].includes(event.state) ? { ...event, name: event.node } : [];
@@ -155,10 +115,64 @@ export const silent = stable(() => {
   return last && { name: last.name, since: last.virtual_us, index: last.index };
 });
 
+/** Returns the scene of a session without a lesson's directions. */
+function sessionScene(): SceneName {
+  const { scene, nodes, asked } = cluster.value;
+  // The sandbox has its strip for the traffic.
+  if (scene === "load" && data.mode === "live" && !currentStep.value) return "ring";
+  // The ring of a single node says nothing, unless it was asked for or the node's queue matters.
+  return scene === "ring" && nodes.length === 1 && !asked && !hasQueues.value ? "inside" : scene;
+}
+
+/** The scene that the lesson or the session calls for. One whose subject has not appeared yet has a stand-in. */
+export const givenScene = computed((): SceneName => {
+  const name = currentStep.value?.scene?.name ?? sessionScene();
+  if (name === "movement" && !lastMovement.value) return "ring";
+  if (name === "inside" && !inspected.value) return "ring";
+  if (name === "commit" && !cluster.value.commit) return "cluster";
+  if (name === "load" && !cluster.value.clients) return "cluster";
+  if (name === "gossip" && !lastSilent.value) return "cluster";
+  return name;
+});
+
+/** The scene that is shown. The picture, its title and its caption all follow this value. */
+export const scene = computed((): Scene => {
+  if (draft.value) return "preview";
+  if (clicked.value) return "inside";
+  if (chosenKey.value || replacedScene.value === givenScene.value) return "ring";
+  return givenScene.value;
+});
+
+/** Returns a signal that has the subject of a scene while that scene is shown. */
+const during = <T>(name: Scene, subject: () => T) => computed(() => (scene.value === name ? subject() : undefined));
+
+const clients = computed(() => cluster.value.clients);
+export const load = during("load", () => new Load(run.value, clients.value!));
+export const movement = during("movement", () => lastMovement.value);
+export const inside = during("inside", () => clicked.value ?? inspected.value);
+export const commit = during("commit", () => cluster.value.commit);
+export const silent = during("gossip", () => lastSilent.value);
+
+/** The replicas that a write waits for (W), and those that a read hears (R). */
+export const quorums = stable((): { W: string[]; R: string[] } | undefined => {
+  if (!focus.value) return undefined;
+  if (isQuorumDraft.value) {
+    // The worst case: the write reaches the first replicas, and the read asks the last ones.
+    const replicas = focus.value.replicas.map(([name]) => name);
+    return { W: replicas.slice(0, draft.value!.write), R: replicas.slice(-draft.value!.read) };
+  }
+  if (scene.value !== "quorums") return undefined;
+  const begun = run.value.keys.get(focus.value.key)?.operations.filter(({ start }) => start.index <= index.value) ?? [];
+  const write = begun.findLast(({ start }) => start.what !== "get");
+  const read = begun.at(-1) === write ? undefined : begun.at(-1);
+  const [W, R] = [write, read].map((it) => (it ? acknowledgements(it, index.value) : []));
+  return { W, R };
+});
+
 /** The stale read, conflict or lost write that the title names. A later request takes its place. */
 export const titleMark = computed(() => {
   const { problem, start, command, asked } = cluster.value;
   if (!problem || problem.kind === "failed" || problem.key !== wantedKey.value) return undefined;
   const isOvertaken = (start?.index ?? 0) > problem.index || (asked === "key" && command!.index > problem.index);
-  return isOvertaken || draft.value || movement.value ? undefined : problem;
+  return isOvertaken || ["preview", "movement"].includes(scene.value) ? undefined : problem;
 });

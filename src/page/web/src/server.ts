@@ -30,7 +30,7 @@ import {
   toEnd,
 } from "./player";
 import type { Completion, ErrorReply, OtherRing, PastMoment, Preview, Update } from "./recording";
-import { chosenKey, closedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
+import { chosenKey, replacedScene, draft, openNode, panel, preview, reducedMotion, resetView, side } from "./view";
 
 export const gone = signal(false);
 /** True while kvsim is busy with a long command. */
@@ -176,7 +176,7 @@ function prepare(line: string) {
   chosenKey.value = "";
   // A diagram is about an earlier request, but an open node shows the effect of this one.
   if (lesson.value && !openNode.value) panel.value = undefined;
-  side.value = draft.value = preview.value = closedScene.value = undefined;
+  side.value = draft.value = preview.value = replacedScene.value = undefined;
 }
 
 /** Runs a line at the moment that the page shows. In the past, a change drops everything after it. */
@@ -200,7 +200,7 @@ export function sendInPresent(line: string) {
 export function nextStep() {
   const [number, { title }] = [stepNumber.value + 1, run.value.recording];
   resetView();
-  closedScene.value = undefined;
+  replacedScene.value = undefined;
   if (steps.value[number]) return openStep(number);
   if (afterUpdate.value) return;
   sendInPresent("next");
@@ -229,7 +229,7 @@ export function replay(line: string, key = "") {
   afterUpdate.value = () => {
     // The next drag may have begun meanwhile.
     if (draft.value?.vnodes === vnodes && draft.value.replicas === replicas) draft.value = preview.value = undefined;
-    closedScene.value = run.value.all("moved").at(-1)?.id;
+    replacedScene.value = "movement";
     toEnd();
     // The replay lacks commands such as `where`.
     if (cluster.value.key !== key) chosenKey.value = key;

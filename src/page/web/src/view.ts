@@ -2,7 +2,7 @@
 import { batch, computed, effect, signal, untracked } from "@preact/signals";
 import type { Entry } from "./model/run";
 import { atEnd, currentStep, data, endVisit, limit, load, playing, position, run, visit } from "./player";
-import type { Preview, RingSettings } from "./recording";
+import type { Preview, RingSettings, SceneName } from "./recording";
 
 /** A message diagram shows the key in focus, unless it is about one operation or the reason for a mark. */
 export type Panel = { node: string } | { op?: number; mark?: Entry<"mark"> };
@@ -25,8 +25,8 @@ export const isUnfolded = signal(false);
 
 /** The node that the mouse points at. */
 export const pointed = signal<string>();
-/** The id of the picture that the viewer has closed to see the ring, such as that of a join. */
-export const closedScene = signal<string>();
+/** The scene that the viewer has put aside to see the ring. */
+export const replacedScene = signal<SceneName>();
 /** The slider that is being dragged, the values of all, and kvsim's picture of the ring with these. */
 export const draft = signal<RingSettings & { dragged: keyof RingSettings }>();
 export const preview = signal<Preview>();
@@ -69,7 +69,7 @@ export function resetView() {
 export function openChapter(number: number) {
   batch(() => {
     resetView();
-    closedScene.value = undefined;
+    replacedScene.value = undefined;
     chapter.value = number;
     load(chapters[number]);
   });

@@ -105,6 +105,7 @@ pageTest("the first lesson is solved by keyboard alone", async (page, t) => {
 });
 
 const PACED = `# chapter: Paced
+# scene: cluster
 #: One.
 put a 1
 #: Two.

@@ -41,7 +41,7 @@ pageTest("a click kills a node and shows its command, and back undoes it", async
 
 pageTest("partition, latency, heal and addnode work by mouse", async (page, t) => {
   await openUi(page, t);
-  await button(page, "partition…").click();
+  await button(page, "Cut the network").click();
   await node(page, "node1").click();
   await node(page, "node3").click();
   await click(page, "partition node1,node3 | node2");

@@ -198,7 +198,7 @@ pageTest("a request begins and ends at the client, also with five replicas", asy
   const seen = [];
   while ((await timeLine(page).inputValue()) !== "10000") {
     await page.keyboard.press("ArrowRight");
-    seen.push((await page.locator(".client g text").allTextContents()).join(", "));
+    seen.push((await page.locator(".client span").allTextContents()).filter(Boolean).join(", "));
   }
   assert.deepEqual([...new Set(seen)], ["", "put red", "put red, acknowledged"]);
   assert.equal(await page.locator('.fate[title="stored"]').count(), 4);
@@ -278,9 +278,10 @@ pageTest("kvsim ui finds any key among 100 nodes, and draws a sample of many key
   for (const [i, key] of keys.entries()) {
     await page.fill("#key", key);
     await page.locator(`.caption h2[title="hash ${answers[i].hash}"]`).waitFor();
-    assert.deepEqual((await page.locator(".node .name").allTextContents()).sort(), answers[i].replicas.sort());
+    const titles = await page.locator(".as-tile .node").evaluateAll((all) => all.map((it) => it.title));
+    assert.deepEqual(titles.map((title) => title.split(",")[0]).sort(), answers[i].replicas.sort());
   }
-  assert.equal(await page.locator(".node.small").count(), 97);
+  assert.equal(await page.locator(".as-dot").count(), 97);
   await assertAccessible(page);
 });
 
@@ -298,8 +299,8 @@ pageTest("each window has the ring, the play button and the prompt, and cuts no 
   await type(page, "partition node1; put apple minority --via node1");
   await skipTo(page, ".caption", "not acknowledged");
   for (const [width, height, leastRing] of [
-    [1440, 900, 320],
-    [900, 700, 270],
+    [1440, 900, 300],
+    [900, 700, 210],
     [390, 844, 230],
   ]) {
     await page.setViewportSize({ width, height });

@@ -298,7 +298,7 @@ pageTest("no label covers another, or a text of the client", async (page) => {
   for (const commands of ["kill node1; kill node3; put apple green --consistency one", "put visits 5; incr visits"]) {
     await openAtEnd(page, save("-c", commands));
     const boxes = await page
-      .locator(".message, .fate, .client g text")
+      .locator(".message, .fate, .client span")
       .evaluateAll((all) => all.map((it) => it.getBoundingClientRect().toJSON()));
     const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top + 1 < b.bottom && b.top + 1 < a.bottom;
     assert.ok(boxes.length > 2 && !boxes.some((a, i) => boxes.slice(i + 1).some((b) => overlap(a, b))), commands);
@@ -421,24 +421,24 @@ pageTest("while clients run, goodput and queues take the stage", async (page) =>
   const goodput = parseInt(await page.textContent(".goodput b"));
   assert.ok(goodput > 400 && goodput < 600, goodput);
   assert.ok((await page.locator(".curve svg").boundingBox()).height > 400);
-  const withBars = (pseudo) =>
+  const withBars = (part) =>
     page
       .locator(".node")
       .evaluateAll(
-        (all, pseudo) =>
+        (all, part) =>
           all
-            .filter((card) => parseFloat(getComputedStyle(card.querySelector(".lane"), pseudo).width) > 40)
-            .map((card) => card.querySelector(".name").textContent),
-        pseudo,
+            .filter((node) => node.querySelector(".meter").style.getPropertyValue(part) > 0.5)
+            .map((node) => node.title.split(",")[0]),
+        part,
       );
   const { replicas } = eventsOf(page.url()).find(({ type }) => type === "start");
-  assert.deepEqual(await withBars("::after"), replicas.sort());
+  assert.deepEqual(await withBars("--fill"), replicas.sort());
   assert.deepEqual(busy.match(/node\d/g), replicas);
   await assertAccessible(page);
 
   await page.keyboard.press("End");
   await shows(page, ".caption h2", "The clients have ended");
-  assert.deepEqual([await withBars("::after"), await withBars("::before")], [[], replicas]);
+  assert.deepEqual([await withBars("--fill"), await withBars("--peak")], [[], replicas]);
   await button(page, "Show the ring").click();
   await page.locator(".dial").waitFor();
 });
@@ -491,7 +491,7 @@ pageTest("a lesson has code, bold words and links", async (page) => {
 });
 
 pageTest("messages stand still with reduced motion", async (page) => {
-  const picture = () => page.locator(".wires").innerHTML();
+  const picture = () => page.locator(".wires").first().innerHTML();
   for (const reducedMotion of ["no-preference", "reduce"]) {
     await page.emulateMedia({ reducedMotion });
     await page.goto(lecture);

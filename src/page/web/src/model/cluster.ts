@@ -1,5 +1,5 @@
 // The state of the cluster after an event.
-import type { Text } from "../recording";
+import type { SceneName, Text } from "../recording";
 import type { Entry, Operation, Run } from "./run";
 import { byName } from "./text";
 
@@ -38,13 +38,15 @@ export interface Cluster {
   key?: Text;
   /** Set if the command has asked for the place of that key, for the ring, or for the leader. */
   asked?: "key" | "ring" | "leader";
-  /** The ring after a command about placement, and the nodes after a request or a fault. */
-  subject?: "ring" | "nodes";
-  /** The last join or removal, until a request or a fault takes its place in the picture. */
+  /** The scene that goes with the latest events. */
+  scene: SceneName;
+  /** The node that the last `cache` or `log` has named, in lower case. */
+  inspected?: string;
+  /** The last join or removal. */
   moved?: Entry<"moved">;
   /** The last commit of several keys. It stays until a request names another key. */
   commit?: Operation;
-  /** The start of the clients. After their end it stays, until a request or a fault takes its place in the picture. */
+  /** The last start of the clients. */
   clients?: Entry<"clients">;
   areClientsRunning?: boolean;
   /** The ids of the samples of keys so far. */
@@ -71,7 +73,7 @@ const hintsOf = (figures?: Entry<"figures">) => new Map(Object.entries(figures?.
 
 /** A mark that is not featured counts only if playback is `paused` on it. It would flash by otherwise. */
 export function clusterAt({ run, featured }: Playback, index: number, paused: boolean): Cluster {
-  const cluster: Cluster = { nodes: [], samples: [] };
+  const cluster: Cluster = { nodes: [], samples: [], scene: "ring" };
   const nodes = new Map<string, Node>();
   let keyBeforeCommand: Text | undefined;
   let queues: Entry<"queues"> | undefined;
@@ -90,21 +92,19 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         break;
       case "command":
         keyBeforeCommand = cluster.key;
-        if (cluster.areClientsRunning) cluster.moved = undefined;
         break;
       case "clients":
         cluster.areClientsRunning = event.running;
-        if (event.running) Object.assign(cluster, { clients: event, moved: undefined, commit: undefined });
+        if (event.running) Object.assign(cluster, { clients: event, scene: "load", commit: undefined });
         break;
       case "keys":
         cluster.samples.push(event.id);
-        if (/^fill\s/i.test(cluster.command?.text ?? "")) cluster.subject = "ring";
         break;
       case "start":
         // A command with many requests is no longer about its first ones.
         if (!event.sample && !featured.has(event)) Object.assign(cluster, { start: undefined, key: keyBeforeCommand });
         if (!event.sample) cluster.commit = commitAfter(run, cluster.commit, event);
-        if (!event.sample && !cluster.areClientsRunning) cluster.clients = undefined;
+        if (!event.sample) cluster.scene = cluster.commit ? "commit" : "ring";
         break;
       case "network":
         cluster.network = event;
@@ -157,19 +157,28 @@ function commitAfter(run: Run, shown: Operation | undefined, event: Entry<"start
   return shown?.commit!.keys.some(({ key }) => key === event.key) ? shown : undefined;
 }
 
+const INSPECTION = /^(?:cache|log)\s+(\S+)/i;
+
+/** Returns the scene after a featured event. A join, and the curve of clients that have ended, stay until news comes. */
+function sceneAfter({ scene, commit, areClientsRunning }: Cluster, event: Entry): SceneName {
+  const usual = areClientsRunning ? "load" : commit ? "commit" : "ring";
+  if (event.type === "moved") return "movement";
+  if (event.type === "focus") return "ring";
+  if (event.type === "mark") return event.kind !== "election" && ["movement", "load"].includes(scene) ? usual : scene;
+  if (event.type !== "command") return scene;
+  if (INSPECTION.test(event.text)) return "inside";
+  return !areClientsRunning && ["movement", "load"].includes(scene) ? scene : usual;
+}
+
 /** Updates the parts that say what the session is about. */
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
-  if (event.type === "focus" || (event.type === "mark" && event.kind === "ring")) cluster.subject = "ring";
-  if (event.type === "start" || (event.type === "mark" && event.kind === "fault")) cluster.subject = "nodes";
   if (event.type === "moved") Object.assign(cluster, { moved: event, commit: undefined });
-  else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type)) {
-    cluster.moved = undefined;
-    if (!cluster.areClientsRunning) cluster.clients = undefined;
-  }
+  cluster.scene = sceneAfter(cluster, event);
 
   if (event.type === "command") {
     cluster.command = event;
+    cluster.inspected = INSPECTION.exec(event.text)?.[1].toLowerCase() ?? cluster.inspected;
     // A command can stop inside a request, and the next ones then act while it is in flight.
     const end = cluster.start && run.operations.get(cluster.start.op)!.end;
     if (end && end.index < event.index) cluster.start = undefined;

@@ -13,6 +13,19 @@ export const MARKS: Record<Entry<"mark">["kind"], { name: string; symbol: string
   lost: { name: "lost write", symbol: "✕" },
 };
 
+export const MESSAGE_KINDS = ["request", "reply", "gossip", "vote", "hint", "transfer"] as const;
+export type MessageKind = (typeof MESSAGE_KINDS)[number];
+
+/** Returns the kind of a message, given its name in src/core/protocol/envelope/kind.rs. */
+export function kindOf(what: string): MessageKind {
+  if (/^(request|put|get|prepare|accept|write back)/.test(what)) return "request";
+  if (/^(response|error|stored|value|version$|refused)/.test(what)) return "reply";
+  if (/^(gossip|heartbeat|progress|propose|your log)|topology$/.test(what)) return "gossip";
+  if (what.endsWith("vote")) return "vote";
+  // The other messages move or compare data, for a ring change or a repair.
+  return what === "hint" ? "hint" : "transfer";
+}
+
 /** An increment is recorded as a put without a value. */
 export const verbOf = ({ what, value }: Entry<"start">) => (what === "put" && value === undefined ? "update" : what);
 

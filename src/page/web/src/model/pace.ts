@@ -1,5 +1,6 @@
 // The time axis of playback. An operation takes 2 ms and a wait takes minutes, so virtual time is of no use for it.
 // A *position* counts seconds of playback: events worth seeing get a second or so, and idle time is compressed.
+import { causesOf } from "./causes";
 import { isProblem } from "./cluster";
 import { clamp, countWhile } from "./numbers";
 import type { Entry, Operation, Run } from "./run";
@@ -161,10 +162,12 @@ function chooseFeatured(run: Run): Set<Entry> {
     }
   }
 
-  // A lesson without requests is about the nodes themselves, so it shows how their views change.
+  // A lesson without requests is about the nodes themselves, so it shows how and why their views change.
   const firstRequest = run.all("start").at(0)?.index ?? Infinity;
   const views = run.all("say").length ? run.all("beliefs").filter(({ index }) => index < firstRequest) : [];
-  for (const view of views.slice(1, MAX_FEATURED_VIEWS)) featured.add(view);
+  const shownViews = views.slice(1, MAX_FEATURED_VIEWS);
+  const causes = shownViews.length ? causesOf(run, shownViews.at(-1)!.index) : [];
+  for (const event of [...shownViews, ...causes]) featured.add(event);
 
   let keys: (string | undefined)[] = [];
   let phase: string | undefined;

@@ -7,7 +7,7 @@ import { isAtExercise, isOffered, spelledOut } from "../offers";
 import { cluster, data, lesson, run } from "../player";
 import { controls, gone, send, target } from "../server";
 import { focus, loaded } from "../scene";
-import { side, stable } from "../view";
+import { stable } from "../view";
 import { CommandButton, words } from "./parts";
 import { Sliders } from "./Sliders";
 
@@ -67,7 +67,7 @@ export function Scenarios() {
 export const partitionCommand = (side: string[]) =>
   `partition ${side.join()} | ${names.value.filter((name) => !side.includes(name)).join()}`;
 
-function unusedName(): string {
+export function unusedName(): string {
   const used = new Set(run.value.all("node").map((event) => event.node));
   let number = names.value.length + 1;
   while (used.has(`node${number}`)) number++;
@@ -109,11 +109,6 @@ export function Actions() {
     <section class="actions" aria-label="Commands">
       <div class="buttons">
         {buttons(commandLines())}
-        {isGeneric("partition") && (
-          <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>
-            partition…
-          </button>
-        )}
         {isGeneric("latency") && (
           <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
             latency…
@@ -121,15 +116,6 @@ export function Actions() {
         )}
         {!controls.value.allowed && <CommandButton line="heal" />}
       </div>
-      {side.value && (
-        <div class="buttons options">
-          {side.value.length > 0 && side.value.length < names.value.length ? (
-            <CommandButton line={partitionCommand(side.value)} />
-          ) : (
-            "Click the nodes of one side in the picture."
-          )}
-        </div>
-      )}
       {latency.value && (
         <div class="buttons options" onClick={() => (latency.value = false)}>
           {buttons(LATENCIES_MS.map((ms) => `latency ${ms}ms`))}

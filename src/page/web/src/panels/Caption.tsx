@@ -4,33 +4,24 @@ import { acknowledgements, type Entry, isRefused, type Operation, roundTrips } f
 import { shownCommands } from "../model/steps";
 import { counted, shorten, shortTimestamp } from "../model/text";
 import { cluster, currentStep, data, index, isStepOpen, mayShow, mentions, playing, run } from "../player";
-import {
-  arcs,
-  batch,
-  commit,
-  focus,
-  hidesRing,
-  inside,
-  inspected,
-  isAboutNodes,
-  load,
-  movement,
-  operation as request,
-  titleMark,
-} from "../scene";
+import { arcs, batch, focus, givenScene, movement, operation as request, scene, titleMark } from "../scene";
+import type { SceneName } from "../recording";
 import { gone, sendInPresent } from "../server";
-import { chosenKey, closedScene, draft, openNode, panel, resetView } from "../view";
+import { chosenKey, draft, openNode, panel, replacedScene, resetView } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
-import { title } from "./title";
+import { status, title } from "./title";
+
+/** A longer command would push the picture away. */
+const MAX_COMMAND = 120;
 
 /** Returns the featured operation. While playback is paused, a sample of the clients' operations can take its place. */
 function shownOperation(): Operation | undefined {
   const event = run.value.events[index.value];
   const { start, command } = cluster.value;
-  if (draft.value || movement.value || load.value) return undefined;
-  if (!start && (inside.value || event?.type === "answer")) return undefined;
+  if (["preview", "movement", "load"].includes(scene.value)) return undefined;
+  if (!start && (scene.value === "inside" || event?.type === "answer")) return undefined;
   if (playing.value) return start && run.value.operations.get(start.op);
   if (event && "op" in event && event.type !== "send") return run.value.operations.get(event.op);
   const latest =
@@ -41,12 +32,19 @@ function shownOperation(): Operation | undefined {
 export function Caption() {
   const { problem } = cluster.value;
   const operation = shownOperation();
+  // The headline is about the step's own scene.
+  const headline = scene.value === givenScene.value ? currentStep.value?.scene?.headline : undefined;
+  const text = headline ? status() : title();
+  const line = text && text !== headline && (
+    <span class={classes({ status: true, wrong: titleMark.value })}>
+      {text} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
+    </span>
+  );
   return (
     <div class="caption">
       <div aria-live={playing.value ? "off" : "polite"}>
-        <h2 class={classes({ wrong: titleMark.value })} title={focus.value && `hash ${focus.value.hash}`}>
-          {title()} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
-        </h2>
+        <h2 title={focus.value && `hash ${focus.value.hash}`}>{headline ?? line}</h2>
+        {headline && <p>{line}</p>}
         <p class="details-line">{draft.value ? <DraftCommand /> : <Details />}</p>
       </div>
       {operation && <Quorum operation={operation} />}
@@ -59,15 +57,15 @@ function Details() {
   if (movement.value) {
     return (
       <>
-        {movement.value.panels[0].subtitle} <Show name="ring" closes={movement.value.event.id} />
+        {movement.value.panels[0].subtitle} <SceneLink />
       </>
     );
   }
   if (chosenKey.value && !(panel.value && "mark" in panel.value)) return <KeyDetails />;
-  if (inside.value && openNode.value)
+  if (scene.value === "inside" && openNode.value)
     return (
       <>
-        {command && <code>{words(command.text)}</code>}{" "}
+        {command && <code>{words(shorten(command.text, MAX_COMMAND))}</code>}{" "}
         <button class="link" onClick={resetView}>
           Close {openNode.value}
         </button>
@@ -90,7 +88,8 @@ function Details() {
   const isShown = command && (!currentStep.value || shownCommands(run.value.events).includes(command));
   return (
     <>
-      {isShown && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
+      {isShown && <code>{words(shorten(command.text, MAX_COMMAND))}</code>}{" "}
+      <span>{isNews && describe(run.value, latest)}</span>
       {writeTimestamp()}
       {cluster.value.asked === "ring" && shares()}
       {!latest &&
@@ -119,22 +118,23 @@ function shares() {
   return sorted.length > 1 && words(`The smallest share is ${sorted[0]}, the largest ${sorted.at(-1)}.`);
 }
 
-const Show = ({ name, closes }: { name: string; closes?: string }) => (
-  <button class="link" onClick={() => (closedScene.value = closes)}>
-    Show the {name}
-  </button>
-);
+const SCENE_NAMES: Partial<Record<SceneName, string>> = {
+  movement: "keys that moved",
+  inside: "node's inside",
+  commit: "commit",
+  load: "clients",
+};
 
-/** Changes between the ring and the pictures that take its place. */
+/** Changes between the ring and the scene that takes its place. */
 function SceneLink() {
-  const hidden = cluster.value.clients ? "clients" : cluster.value.commit ? "commit" : "ring";
-  if (inside.value) return <Show name={hidden} closes="inside" />;
-  if (load.value || commit.value) return <Show name="ring" closes={load.value ? "clients" : "commit"} />;
-  if (inspected.value) return <Show name={`inside of ${inspected.value.name}`} />;
-  if (hidesRing.value) return <Show name="ring" closes="nodes" />;
-  if (closedScene.value === "nodes" && isAboutNodes.value) return <Show name="nodes only" />;
-  const closed = closedScene.value;
-  return (closed === "clients" || closed === "commit") && cluster.value[closed] ? <Show name={closed} /> : null;
+  const given = givenScene.value;
+  if (given === "ring") return null;
+  const isReplaced = replacedScene.value === given;
+  return (
+    <button class="link" onClick={() => (replacedScene.value = isReplaced ? undefined : given)}>
+      Show the {isReplaced ? (SCENE_NAMES[given] ?? "nodes") : "ring"}
+    </button>
+  );
 }
 
 function KeyDetails() {

@@ -147,10 +147,12 @@ function Help() {
             you have met.
           </p>
           <p>
-            A card is a node: its bar counts its copies, and its pill is its value of the key. Click a card to look
-            inside. Grey dots on the wires are gossip and other messages. Red means a fault.
+            The nodes stand in a circle, with the clients outside it. A node's pill is its value of the key, and its bar
+            is its load, or its queue beside a curve. Click a node to look inside. Grey means down, and red a fault.
           </p>
-          <p>While clients run, the curve is their goodput, and a card's bar is its queue if nodes have a capacity.</p>
+          <p>
+            Each kind of message has its own shape, which the legend below the picture names. Only a sample is drawn.
+          </p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>
           <h2>The timeline</h2>
           <p>

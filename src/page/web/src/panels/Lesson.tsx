@@ -8,7 +8,7 @@ import { isAtExercise } from "../offers";
 import { answers, data, index, isStepOpen, openStep, playing, run, stepNumber, steps } from "../player";
 import { operation } from "../scene";
 import { controls, gone, nextStep, sendInPresent } from "../server";
-import { chapter, chapters, closedScene, openChapter, resetView } from "../view";
+import { chapter, chapters, replacedScene, openChapter, resetView } from "../view";
 import { Actions } from "./Actions";
 import { Answer } from "./Answer";
 import { classes, Prose, words } from "./parts";
@@ -30,7 +30,7 @@ export function Lesson({ step }: { step: Step }) {
 
   const goTo = (number: number, plays: boolean) => {
     resetView();
-    closedScene.value = undefined;
+    replacedScene.value = undefined;
     openStep(number, plays);
   };
   const [label, goOn] = nextAction();

@@ -18,11 +18,11 @@ export function Prompt() {
   const recalled = useRef(0);
   const beforeCursor = () => input.current!.value.slice(0, input.current!.selectionStart!);
 
-  /** Asks for completions. A reply is dropped if the line has changed meanwhile. */
+  /** Asks for completions. A reply is dropped if the line has changed or gone meanwhile. */
   async function suggest() {
     const text = beforeCursor();
     const reply = text ? await complete(text) : undefined;
-    if (text === beforeCursor()) return (completion.value = reply);
+    if (input.current && text === beforeCursor()) return (completion.value = reply);
   }
 
   function insert(word: string, candidates: string[]) {

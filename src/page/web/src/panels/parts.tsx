@@ -120,8 +120,17 @@ const ICONS = {
   step: "M9 6l6 6-6 6",
   close: "M6 6l12 12M18 6L6 18",
   moon: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10z",
+  power: "M12 3v9M7 6.5a8 8 0 1 0 10 0",
+  plus: "M12 5v14M5 12h14",
+  scissors: "M8 8l12 11M8 16L20 5M3 6a3 3 0 1 0 0-.1M3 18a3 3 0 1 0 0-.1",
   help: "M8 9a4 4 0 1 1 6 3.4c-1.4.8-2 1.3-2 2.6M12 19v.1",
 };
+
+export const Icon = ({ name }: { name: keyof typeof ICONS }) => (
+  <svg class="pictogram" viewBox="0 0 24 24" aria-hidden="true">
+    <path d={ICONS[name]} />
+  </svg>
+);
 
 export const IconButton = ({
   icon,
@@ -133,9 +142,7 @@ export const IconButton = ({
   onClick: () => void;
 }) => (
   <button class={`icon ${icon}`} aria-label={label} title={label} onClick={onClick}>
-    <svg viewBox="0 0 24 24" aria-hidden="true">
-      <path d={ICONS[icon]} />
-    </svg>
+    <Icon name={icon} />
   </button>
 );
 

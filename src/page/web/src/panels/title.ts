@@ -9,43 +9,77 @@ import {
   batch,
   commit,
   focus,
-  hidesRing,
   inside,
   isQuorumDraft,
   load,
   movement,
   operation,
+  quorums,
+  scene,
   silent,
   titleMark,
 } from "../scene";
-import { chosenKey, draft, openNode, preview, side } from "../view";
+import { chosenKey, draft, openNode, preview } from "../view";
 
-export function title(): string {
-  if (side.value) return "Click the nodes of one side of the partition";
-  if (draft.value) return isQuorumDraft.value ? ofQuorums() : ofPreview();
-  if (movement.value) return movement.value.panels[0].title;
-  if (inside.value && openNode.value) return `Inside ${inside.value.name}`;
-  // A lesson may go on to ask which write wins.
-  if (titleMark.value?.kind === "conflict" && currentStep.value)
-    return `Conflict on ${titleMark.value.key}: neither write saw the other`;
-  if (titleMark.value) return titleMark.value.text.replace(/^./, (first) => first.toUpperCase());
-  if (load.value) return ofLoad(load.value);
-  if (operation.value) return ofBatch() ?? ofRequest(operation.value);
-  if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
-  if (commit.value) return [ofTrouble(cluster.value), ofCommit(commit.value)].filter(Boolean).join(". ");
-  if (inside.value) return [ofTrouble(cluster.value), `Inside ${inside.value.name}`].filter(Boolean).join(". ");
-  if (silent.value) return ofGossip(silent.value.name);
-  const { asked, ring } = cluster.value;
-  if (asked === "leader") return ofLeader(cluster.value);
-  const members = ring?.members.length ?? 0;
-  if (hidesRing.value) {
-    const values = focus.value && `The value of ${shorten(focus.value.key, 24)} on each replica`;
-    return ofTrouble(cluster.value) ?? values ?? `All ${counted(members, "node")} are up`;
+export const title = () => status() ?? ofStillPicture();
+
+/** Says what is going on, if anything. Below a lesson's headline, nothing else is worth a line. */
+export function status(): string | undefined {
+  const trouble = ofTrouble(cluster.value);
+  const afterTrouble = (text: string) => (trouble ? `${trouble}. ${text}` : text);
+  switch (scene.value) {
+    case "preview":
+      return isQuorumDraft.value ? ofQuorums() : ofPreview();
+    case "movement":
+      return movement.value!.panels[0].title;
+    case "load":
+      return ofNews() ?? ofLoad(load.value!);
+    case "inside":
+      return openNode.value ? undefined : (ofNews() ?? (trouble && afterTrouble(ofStillPicture())));
+    case "commit":
+      return ofNews() ?? afterTrouble(ofCommit(commit.value!));
+    case "gossip":
+      return ofNews() ?? ofGossip(silent.value!.name);
+    case "ring":
+      return ofNews() ?? ofQuestion() ?? trouble ?? ofKey();
+    case "cluster":
+    case "quorums":
+    case "race":
+      return ofNews() ?? ofQuestion() ?? trouble;
   }
-  const size = members
-    ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring`
-    : "There are no nodes";
-  return (asked === "key" ? ofKey() : undefined) ?? ofTrouble(cluster.value) ?? ofKey() ?? size;
+}
+
+function ofStillPicture(): string {
+  if (inside.value) return `Inside ${inside.value.name}`;
+  return scene.value === "ring" ? ofRing() : ofValues();
+}
+
+/** Describes the anomaly that has just shown, or else the request on the wires. */
+function ofNews(): string | undefined {
+  const mark = titleMark.value;
+  // A lesson may go on to ask which write wins.
+  if (mark?.kind === "conflict" && currentStep.value) return `Conflict on ${mark.key}: neither write saw the other`;
+  if (mark) return mark.text.replace(/^./, (first) => first.toUpperCase());
+  return operation.value && (ofBatch() ?? ofRequest(operation.value));
+}
+
+/** Answers the viewer's or the command's question for a key or for the leader. */
+function ofQuestion(): string | undefined {
+  if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
+  const { asked } = cluster.value;
+  return asked === "leader" ? ofLeader(cluster.value) : asked === "key" ? ofKey() : undefined;
+}
+
+function ofRing(): string {
+  const members = cluster.value.ring?.members.length ?? 0;
+  return members ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring` : "There are no nodes";
+}
+
+function ofValues(): string {
+  if (focus.value) return `The value of ${shorten(focus.value.key, 24)} on each replica`;
+  return cluster.value.nodes.length === 1
+    ? "The node is up"
+    : `All ${counted(cluster.value.nodes.length, "node")} are up`;
 }
 
 const are = (names: string[]) => `${listed(names)} ${names.length === 1 ? "is" : "are"}`;
@@ -199,9 +233,7 @@ function ofWaiting({ start, messages, phases }: Operation): string {
 }
 
 function ofQuorums(): string {
-  const { read, write } = draft.value!;
-  const replicas = focus.value?.replicas.map(([name]) => name) ?? [];
-  const both = replicas.slice(Math.max(0, replicas.length - read), write);
+  const both = quorums.value?.W.filter((name) => quorums.value!.R.includes(name)) ?? [];
   return both.length
     ? `Even in the worst case, the read meets the write on ${listed(both)}`
     : "The read can miss the write";

@@ -16,7 +16,10 @@ export function Commit() {
   const { keys, omitted } = commit.value.commit!;
   const record = recordOf(commit.value, index.value);
   const isDeleted = record && heldBy(run.value, record, index.value).some(({ store }) => store && !store.value);
+  // A replica that is down keeps its intents, although the others have resolved theirs.
+  const hasIntent = keys.some((key) => heldBy(run.value, key, index.value).some(({ store }) => store?.intent));
   const isOver = isDeleted && !progressOf(run.value, commit.value, index.value).intents;
+  const leftover = hasIntent ? " The intents that some replicas still have are outdated." : "";
   return (
     <figure class="commit">
       <div role="group" aria-label="The keys of the commit" tabIndex={0}>
@@ -36,7 +39,7 @@ export function Commit() {
       </div>
       <figcaption>
         {isOver
-          ? "The commit is over. No intent is left, so the record is no longer needed and has been deleted."
+          ? `The commit is over, so its record has been deleted.${leftover}`
           : "An intent (dashed) waits beside the old value. It counts once a majority has the record as committed."}
       </figcaption>
     </figure>

@@ -32,16 +32,14 @@ export function Gossip() {
   const observers = cluster.value.nodes.filter((node) => node.name !== name && !isDown(node));
   const lanes = observers.map((node) => ({ observer: node.name, opinions: opinionsOf(node.name) }));
   // The axis ends soon after the last change, so that changes in quick succession stay apart.
-  const span = Math.max(MIN_SPAN_US, ...lanes.map(({ opinions }) => opinions.at(-1)!.us * 1.3));
+  const span = Math.max(MIN_SPAN_US, ...lanes.map(({ opinions }) => opinions.at(-1)!.us * 1.25));
   const now = Math.min(span, pace.value.timeAt(position.value) - since);
   return (
     <figure class="gossip">
       <figcaption>Each node's view of {name}, and the time since it fell silent</figcaption>
       {lanes.map(({ observer, opinions }) => (
         <div class="views" role="group" aria-label={`${observer}'s view`}>
-          <b>
-            <Badge name={observer} hue={hueOf(observer)} /> {observer}
-          </b>
+          <Badge name={observer} hue={hueOf(observer)} />
           <ol>
             {opinions
               .filter((change) => change.index <= index.value)

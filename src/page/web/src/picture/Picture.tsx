@@ -1,67 +1,77 @@
-// The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
-// The goodput of running clients, the keys of a commit, the inside of a node or gossip take the place of the ring.
+// The picture of the scene: the circle of nodes with a figure beside it, or else a join or a removal.
 import { computed } from "@preact/signals";
+import type { FunctionComponent } from "preact";
+import { isDown } from "../model/cluster";
 import { clamp } from "../model/numbers";
 import { MOVE } from "../model/pace";
 import { classes } from "../panels/parts";
-import { cluster, currentStep, pace, position } from "../player";
-import { arcs, commit, dots, focus, hidesRing, inside, load, movement, operation, silent } from "../scene";
-import { chosenKey, draft, openNode, pointed, reducedMotion } from "../view";
-import { Board } from "./Board";
-import { select } from "./Cards";
+import { cluster, pace, position } from "../player";
+import { arcs, dots, focus, hueOf, movement, operation, type Scene, scene } from "../scene";
+import { openNode, pointed, reducedMotion } from "../view";
+import { Circle } from "./Circle";
 import { Commit } from "./Commit";
+import { Controls } from "./Controls";
 import { Curve } from "./Curve";
 import { Gossip } from "./Gossip";
 import { Inside } from "./Inside";
+import { select } from "./Nodes";
+import { Legend } from "./Particles";
+import { Race } from "./Race";
 
 const RING_BOX = "-205 -205 410 410";
 const box = (size: [number, number]) => `0 0 ${size.join(" ")}`;
 
-/** A phone has no room for both. The cards tell of requests and faults, and the ring only of places. */
-const areCardsFirst = computed(() => {
-  const { asked, nodes, network } = cluster.value;
-  if (inside.value) return nodes.length === 1;
-  if (silent.value) return false;
-  if (asked === "leader") return true;
-  // The task of a lesson may need the ring, also after a request.
-  if (currentStep.value) return currentStep.value.paragraph.type === "say" && !!operation.value && !commit.value;
-  if (load.value || commit.value || asked || chosenKey.value || draft.value) return false;
-  return !!focus.value || !!network?.faults.length || nodes.some(({ state }) => state !== "up");
-});
-
-export const Picture = () => (
-  <div class="scene">
-    {movement.value ? (
-      <Movement />
-    ) : (
-      <div
-        class={classes({
-          cluster: true,
-          load: load.value,
-          single: cluster.value.nodes.length === 1,
-          "cards-first": areCardsFirst.value,
-        })}
-      >
-        {load.value ? (
-          <Curve />
-        ) : commit.value ? (
-          <Commit />
-        ) : inside.value ? (
-          <Inside />
-        ) : hidesRing.value ? (
-          <Gossip />
-        ) : (
-          <figure>
-            <Ring />
-            <Rule />
-          </figure>
-        )}
-        <Board />
-      </div>
-    )}
-    <Faults />
-  </div>
+const RingFigure = () => (
+  <figure>
+    <Ring />
+    <Rule />
+  </figure>
 );
+
+/** The figure beside the circle. In the other scenes the circle has the whole stage. */
+const FIGURES: Partial<Record<Scene, FunctionComponent>> = {
+  ring: RingFigure,
+  preview: RingFigure,
+  race: Race,
+  gossip: Gossip,
+  inside: Inside,
+  commit: Commit,
+  load: Curve,
+};
+
+export function Picture() {
+  const Figure = FIGURES[scene.value];
+  return (
+    <>
+      <div class="scene">
+        {scene.value === "movement" ? (
+          <Movement />
+        ) : (
+          <div class={classes({ cluster: true, single: cluster.value.nodes.length === 1 })} data-scene={scene.value}>
+            {Figure && <Figure />}
+            <Circle key="circle" />
+          </div>
+        )}
+        <style>{greyStyle.value}</style>
+      </div>
+      <div class="footer">
+        <Controls />
+        <Faults />
+        <Legend />
+      </div>
+    </>
+  );
+}
+
+/** Takes the colour from the nodes that are down, wherever the page shows them. A hue belongs to one node. */
+const greyStyle = computed(() => {
+  const rules = cluster.value.nodes.filter(isDown).map(({ name }) => {
+    const [arcs, hue] = [`.range[data-node="${CSS.escape(name)}"]`, hueOf(name)];
+    if (!hue) return `#page ${arcs} { opacity: 0.12 }`;
+    return `#page .h${hue} { color: var(--grey) } #page .on-h${hue} { color: var(--ink) }`;
+  });
+  return rules.join("\n");
+});
 
 /** Shows elements of SVG. kvsim has escaped the keys in them, and the page's security policy lets no script run. */
 const Drawn = ({ svg = "", name }: { svg?: string; name?: string }) => (

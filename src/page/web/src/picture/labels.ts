@@ -1,17 +1,8 @@
 // Keeps the labels on the wires from covering each other.
-import type { Point } from "./layout";
-
-/** A rectangle around its centre. */
-export interface Box extends Point {
-  width: number;
-  height: number;
-}
+import { type Box, overlap } from "./layout";
 
 /** A label that went further from its wire would seem to belong to another. */
 const SHIFTS = [0, 4, 8, 12, 16, 20, 24, 28, 32, 36, 40, 44].flatMap((shift) => [shift, -shift]);
-
-const overlap = (a: Box, b: Box) =>
-  Math.abs(a.x - b.x) < (a.width + b.width) / 2 && Math.abs(a.y - b.y) < (a.height + b.height) / 2;
 
 /** Moves a box up or down to the nearest place that is not `taken`, and takes that. */
 export function settle(box: Box, taken: Box[]): Box {

@@ -1,0 +1,274 @@
+// The nodes in the circle. They are buttons, so that a keyboard reaches them.
+import { computed } from "@preact/signals";
+import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
+import { isRefused, TONES } from "../model/run";
+import { copies, counted, number, shorten, shortTimestamp } from "../model/text";
+import { Badge, Chip, classes } from "../panels/parts";
+import { cluster, commands, currentStep, index, isRewound, lastPulse, mayShow, mentions, run } from "../player";
+import { arcs, focus, hueOf, load as clients, operation, quorums, scene, silent } from "../scene";
+import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
+import { PowerButton } from "./Controls";
+import { type Layout, type Place, rem } from "./layout";
+
+const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
+
+/** False while the picture is not about one key. */
+const showsKey = computed(() => {
+  if (scene.value === "inside") return !!operation.value;
+  return !["load", "commit", "gossip"].includes(scene.value);
+});
+/** A lesson keeps the leader out of its pictures, until it asks for it. */
+const showsLeader = computed(
+  () => !currentStep.value || commands.value.some((it) => it.index <= index.value && /^leader$/i.test(it.text)),
+);
+const peaks = computed(() => clients.value?.peaks(index.value));
+/** The longest queue of the whole run, so that the bars keep their scale while it plays. */
+const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().values() ?? [])));
+
+/** The loads of the present stay on the nodes while a request plays in slow motion. */
+const latest = computed(() => (isRewound.value ? undefined : lastPulse.value));
+/** The bars have at least this scale, so that gentle traffic does not look like a full load. */
+const MIN_BUSIEST = 100;
+const busiest = computed(() => Math.max(MIN_BUSIEST, ...Object.values(latest.value?.loads ?? {})));
+const hasMeters = computed(() => !!cluster.value.areClientsRunning || (!!peaks.value && peaks.value.size > 0));
+
+/** Returns a node's load as a bar with its text. In the scene of a load, the bar is its queue. */
+function meterOf({ name, queue }: Node) {
+  if (latest.value && cluster.value.areClientsRunning) {
+    // Maps, because a node may be called "constructor".
+    const [rate = 0, queued] = [latest.value.loads, latest.value.queues].map((all) =>
+      new Map(Object.entries(all)).get(name),
+    );
+    const text = `${number(Math.round(rate))}/s${queued ? `, ${number(queued)} queued` : ""}`;
+    return { text, fill: rate / busiest.value, queued };
+  }
+  if (queue === undefined || !hasMeters.value) return undefined;
+  const peak = peaks.value?.get(name) ?? 0;
+  // After the end the queues are empty, and only their peaks tell what has happened.
+  const isOver = peak > 0 && !queue && !cluster.value.areClientsRunning;
+  const text = isOver ? `peak queue ${number(peak)}` : queue ? `${number(queue)} queued` : "no queue";
+  return {
+    text,
+    queued: isOver ? peak : queue,
+    fill: Math.min(1, queue / longestQueue.value),
+    peak: peak / longestQueue.value,
+  };
+}
+
+/** Returns a node's value of the key in focus, and the value that it overwrote during the present command. */
+function holding(name: string) {
+  if (!focus.value || draft.value || !showsKey.value) return {};
+  const { key } = focus.value;
+  const [last, before] = run.value.survivingStores(key, name, index.value).reverse();
+  if (run.value.hasExpired(last, index.value)) return { value: { text: "(expired)", tone: "hollow" } };
+  const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
+  // A refused update stores the value that it found once more, under a new version.
+  const end = operation.value?.end;
+  const isRewritten = end && isRefused(end) && last?.value === before?.value;
+  return {
+    value: run.value.value(key, last?.version),
+    timestamp: mentions("timestamp") && last?.version ? shortTimestamp(last.version) : undefined,
+    // A value alone is ambiguous in a lesson with several keys.
+    label: scene.value !== "ring" && run.value.keys.size > 1 ? shorten(key, 8) : undefined,
+    overwritten: fresh && !isRewritten ? run.value.value(key, before?.version) : undefined,
+  };
+}
+
+const copiesOf = ({ name, figures }: Node) =>
+  preview.value ? preview.value.copies.find(([other]) => other === name)?.[1] : figures?.keys;
+
+/** A real node does not know the copies of the others, so a cluster is empty only if all say so. */
+const isEmpty = computed(() => cluster.value.nodes.every((node) => copiesOf(node) === 0));
+
+/** Adds the time to a count that may have changed since. */
+const dated = ({ isUncounted, figures }: Node, count: string) =>
+  isUncounted && figures ? `${count} at ${(figures.virtual_us / 1e6).toFixed(2)} s` : count;
+
+/** Returns a node's number of copies. While there are none, its share of the ring says more. */
+function sizeOf(node: Node) {
+  const share = arcs.value?.shares.find(([name]) => name === node.name)?.[1];
+  if (isEmpty.value && !["ring", "preview"].includes(scene.value)) return undefined;
+  if (isEmpty.value && share && !operation.value) return `${share} of the ring`;
+  const count = copiesOf(node);
+  if (count === undefined) return undefined;
+  return preview.value ? copies(count) : dated(node, atMost(node) + copies(count));
+}
+
+function hintsOf(node: Node) {
+  const count = [...node.hints.values()].reduce((sum, count) => sum + count, 0);
+  return count > 0 && mayShow("hint") ? dated(node, counted(count, "hint")) : undefined;
+}
+
+const showsTerms = computed(() => !!currentStep.value && scene.value === "cluster" && showsLeader.value);
+
+function termOf({ beliefs, leader }: Node) {
+  if (!beliefs) return undefined;
+  const role = leader ? "leads" : beliefs.leader ? `follows ${beliefs.leader}` : "has no leader";
+  return { role, number: beliefs.term };
+}
+
+/** A card has its name and its figures. It keeps the room for its other lines while the scene may need them. */
+export const linesOfCards = computed(() => {
+  const hasSubject = (showsKey.value && !!focus.value) || !!silent.value || showsTerms.value;
+  return 2 + Number(hasSubject) + Number(hasMeters.value);
+});
+
+const zones = stable(() => [...new Set(cluster.value.nodes.map(({ zone }) => zone))].sort());
+
+function appearance(node: Node) {
+  const { name, zone, state, faults } = node;
+  const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
+  return {
+    name,
+    zone: zone && `zone ${zone}`,
+    zoneTone: TONES[zones.value.indexOf(zone) % TONES.length],
+    hue: hueOf(name),
+    down: isDown(node),
+    leader: node.leader && showsLeader.value,
+    rank: RANKS[rank] as string | undefined,
+    skipped: showsKey.value && scene.value === "ring" && focus.value?.skipped.includes(name),
+    quorums: Object.entries(quorums.value ?? {}).flatMap(([letter, names]) => (names.includes(name) ? letter : [])),
+    // With one replica, a lesson has nothing to coordinate.
+    coordinator: operation.value?.start.node === name && !(currentStep.value && cluster.value.ring?.replicas === 1),
+    condition: [...new Set([state, ...faults])].filter((word) => word !== "up").join(", "),
+    faulty: !isDown(node) && (faults.length > 0 || !["up", "joining", "leaving"].includes(state)),
+    size: sizeOf(node),
+    hints: hintsOf(node),
+    meter: isDown(node) ? undefined : meterOf(node),
+    term: showsTerms.value && !operation.value && !isDown(node) ? termOf(node) : undefined,
+    opinion: silent.value && silent.value.name !== name && !isDown(node) && opinionOf(node.beliefs, silent.value.name),
+    ...holding(name),
+  };
+}
+
+type Appearance = ReturnType<typeof appearance>;
+
+const nodes = stable(() => cluster.value.nodes.map(appearance));
+const isSelected = (name: string) => side.value?.includes(name) ?? openNode.value === name;
+
+export function select(name: string) {
+  if (side.value) side.value = isSelected(name) ? side.value.filter((other) => other !== name) : [...side.value, name];
+  else panel.value = isSelected(name) ? undefined : { node: name };
+}
+
+export function Nodes({ layout }: { layout: Layout }) {
+  return (
+    <>
+      {nodes.value.map(
+        (node) =>
+          layout.nodes.has(node.name) && <Seat key={node.name} node={node} place={layout.nodes.get(node.name)!} />,
+      )}
+    </>
+  );
+}
+
+function Seat({ node, place }: { node: Appearance; place: Place }) {
+  const { name, zone, hue, down, faulty, condition, leader, rank, value, size, meter, quorums, opinion } = node;
+  const { x, y, width, height, shape, scale } = place;
+  const facts = [zone, condition || "up", leader && "leader", rank && `${rank} replica`, meter?.text, size];
+  const flags = { down, faulty, leader, replica: rank, both: quorums.length > 1, selected: isSelected(name) };
+  return (
+    <div
+      class={`seat as-${shape}`}
+      style={{ left: rem(x), top: rem(y), width: rem(width), height: rem(height), fontSize: `${scale}rem` }}
+    >
+      <button
+        class={`node ${classes(flags)}`}
+        title={[name, ...facts, value && `holds ${value.text}`].filter(Boolean).join(", ")}
+        aria-pressed={isSelected(name)}
+        data-opinion={opinion || undefined}
+        onClick={() => select(name)}
+        onPointerEnter={() => (pointed.value = name)}
+        onPointerLeave={() => (pointed.value = undefined)}
+      >
+        {shape === "card" && <Card {...node} />}
+        {shape === "tile" && <Tile {...node} />}
+        {shape === "dot" && <Badge name={name} hue={hue} />}
+      </button>
+      {shape !== "dot" && <PowerButton name={name} down={down} />}
+    </div>
+  );
+}
+
+const Meter = ({ meter, hue }: Appearance) =>
+  meter ? <span class={`meter h${hue ?? 0}`} style={{ "--fill": meter.fill, "--peak": meter.peak }} /> : null;
+
+/** The labels on a node's lower edge. */
+const Tags = ({ quorums, hints }: Appearance) => (
+  <span class="tags below">
+    {quorums.map((quorum) => (
+      <span class={`chip ${quorum === "W" ? "solid" : "hollow"}`}>{quorum}</span>
+    ))}
+    {hints && (
+      <span class="chip hints">
+        <i class="glyph hint-glyph" />
+        {hints}
+      </span>
+    )}
+  </span>
+);
+
+const Tile = (node: Appearance) => (
+  <>
+    <span class="line">
+      <Badge name={node.name} hue={node.hue} />
+      {node.leader && "★"}
+    </span>
+    {node.value ? (
+      <Chip key={node.value.tone} value={node.value} />
+    ) : (
+      <span class="line gauge">
+        <Meter {...node} />
+        {!!node.meter?.queued && <b class="queued">{number(node.meter.queued)}</b>}
+      </span>
+    )}
+    <Tags {...node} hints={undefined} />
+  </>
+);
+
+/** A word that has no room in its line is left out, so the important ones come first. */
+function Card(node: Appearance) {
+  const { name, zone, zoneTone, hue, leader, rank, skipped, coordinator, condition, size, meter, term, opinion } = node;
+  const { value, label, timestamp, overwritten } = node;
+  const role = coordinator ? "coordinator" : rank === RANKS[0] && "primary";
+  return (
+    <>
+      <span class="tags above">
+        {role && <span class="role">{role}</span>}
+        {leader && <span class="role">{role ? "★" : "★ leader"}</span>}
+      </span>
+      <span class="line">
+        <Badge name={name} hue={hue} />
+        <b class="name">{name}</b>
+        {(rank || skipped) && <span class="rank">{rank ?? "skipped"}</span>}
+      </span>
+      {value && (
+        <span class="line value">
+          {label && <span class="key-label">{label} =</span>}
+          <Chip key={value.tone} value={value} />
+          {overwritten && <del>{overwritten.text}</del>}
+        </span>
+      )}
+      {term && <span class="line">{term.role}</span>}
+      {opinion && (
+        <b class={`opinion ${opinion}`}>
+          {silent.value?.name}: {opinion}
+        </b>
+      )}
+      <span class="line small">
+        {condition && <b class="condition">{condition}</b>}
+        {zone && <span class={`zone chip ${zoneTone}`}>{zone}</span>}
+        {term && <b>term {term.number}</b>}
+        {timestamp && <b class="timestamp">timestamp {timestamp}</b>}
+        {size && <span class="count">{size}</span>}
+      </span>
+      {meter && (
+        <span class="line small gauge">
+          <Meter {...node} />
+          <b class={classes({ queue: true, queued: meter.queued })}>{meter.text}</b>
+        </span>
+      )}
+      <Tags {...node} />
+    </>
+  );
+}

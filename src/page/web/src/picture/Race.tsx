@@ -1,0 +1,32 @@
+// The requests of two clients in the order of time, each in its client's column.
+import { shownCommands } from "../model/steps";
+import { words } from "../panels/parts";
+import { currentStep, index, run, stepNumber, steps } from "../player";
+import { responseTo } from "./Clients";
+
+const MAX_ROWS = 7;
+
+export function Race() {
+  const coordinators = currentStep.value?.scene?.clients ?? [];
+  const soFar = steps.value.slice(0, stepNumber.value + 1);
+  const race = soFar.slice(soFar.findLastIndex(({ scene }) => scene?.name !== "race") + 1);
+  const rows = shownCommands(race.flatMap(({ events }) => events)).flatMap((command) => {
+    if (command.type !== "command" || command.index > index.value) return [];
+    return run.value.typedIn(command).map((request) => ({ text: command.text.replace(/ --via \S+/, ""), request }));
+  });
+  return (
+    <figure class="race">
+      <figcaption>
+        <b>client 1</b> <span>time ↓</span> <b>client 2</b>
+      </figcaption>
+      <ol>
+        {rows.slice(-MAX_ROWS).map(({ text, request }) => (
+          <li key={request.start.op} class={request.start.node === coordinators[1] ? "second" : "first"}>
+            <code>{words(text)}</code>
+            <b class={request.end?.outcome}>{responseTo(request) ?? "…"}</b>
+          </li>
+        ))}
+      </ol>
+    </figure>
+  );
+}
