@@ -332,7 +332,7 @@ impl<'a> Inspector<'a> {
         plan(self.world, &Change::Add(member))
     }
 
-    /// Does a dry run of [`remove_nodes`](super::Cluster::remove_nodes) with `force`.
+    /// Does a dry run of [`force_remove_nodes`](super::Cluster::force_remove_nodes).
     pub fn plan_remove_nodes(&self, names: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
         let (_, change) = removal(self.world, self.changes, names, true)?;
         plan(self.world, &change)
