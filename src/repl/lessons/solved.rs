@@ -5,12 +5,15 @@
 //! so its errors are ignored.
 
 use std::collections::BTreeSet;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use crate::command::files;
 use crate::repl::editor::state_file;
+
+/// Far more than the numbers of all lessons take. The page reads the file twice a second.
+const MAX_BYTES: u64 = 4_096;
 
 /// The numbers of the solved lessons. The default is for scripts, and uses no file.
 #[derive(Default)]
@@ -28,8 +31,11 @@ impl SolvedLessons {
     /// Returns the numbers. Reads the file each time, because another session may have added some.
     pub(crate) fn numbers(&self) -> BTreeSet<usize> {
         let mut numbers = self.in_session.clone();
+        let mut bytes = Vec::new();
         if let Some(path) = &self.file
-            && let Ok(bytes) = fs::read(path)
+            && File::open(path)
+                .and_then(|file| file.take(MAX_BYTES).read_to_end(&mut bytes))
+                .is_ok()
         {
             let text = String::from_utf8_lossy(&bytes);
             numbers.extend(text.lines().filter_map(|line| line.parse::<usize>().ok()));
