@@ -200,8 +200,10 @@ pub struct Controls {
     /// The result of the last non-command input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
-    /// True if `redo` has commands to bring back.
+    /// True if Undo can bring back what continuing from the past has dropped.
     pub can_undo: bool,
+    /// True if `redo` has commands to bring back, which passing time would discard.
+    pub can_redo: bool,
     /// True if `back` has a change to undo.
     pub can_go_back: bool,
     /// The number of inputs that could have changed the session. It tells the page that an update

@@ -26,14 +26,15 @@ use super::{
     SimulationOptions,
 };
 use crate::command::grammar::SessionCommand;
-use crate::command::{Command, CommandError, Effect, ParsedCommand, files, settings};
+use crate::command::{
+    Command, CommandError, CommandResult, Effect, ParsedCommand, files, settings,
+};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, ListedLesson, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 use crate::session::Session;
 use crate::session::input::{LostStep, parse_typed};
-use crate::session::progress::NoProgress;
-use crate::session::simulation::Simulation;
+use crate::session::simulation::{Branch, Simulation};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until
 /// Ctrl-C.
@@ -237,28 +238,27 @@ struct Panel {
     inputs: u64,
     /// See [`Controls::has_only_looked`].
     has_only_looked: bool,
+    /// The session as it was before the user continued from its past.
+    dropped: Option<Branch>,
+    /// The error of the last command, if it has failed.
+    error: Option<String>,
 }
 
 impl Panel {
     /// Returns true if each statement of a line only looks at the cluster, or will not run at all.
-    fn only_looks(&self, line: &str) -> bool {
-        parse_typed(line.as_bytes()).all(|input| match input.parsed {
+    fn only_looks(&self, line: &[u8]) -> bool {
+        parse_typed(line).all(|input| match input.parsed {
             Ok(parsed) => parsed.effect == Effect::Looks || self.allow(&parsed).is_err(),
             Err(_) => true,
         })
     }
-
-    fn show_error(&mut self, error: &CommandError) {
-        let diagnostic = error.diagnostic();
-        let mut text = diagnostic.summary().to_string();
-        if let Some(hint) = diagnostic.hint {
-            text = format!("{text}; {hint}");
-        }
-        self.notice = Some(text);
-    }
 }
 
 impl Driver for Panel {
+    fn judge(&mut self, result: &CommandResult) {
+        self.error = result.as_ref().err().map(sentence_of);
+    }
+
     fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         let command = parsed.spec.name;
         if let Command::Session(SessionCommand::Save { .. }) = parsed.command {
@@ -308,8 +308,8 @@ fn live_state(repl: &mut Repl, panel: &Panel) -> LiveState {
     if let Some(Load::Rate(rate)) = cluster.inspect().workload().load() {
         controls.client_rate = Some(rate);
     }
-    // The page's Undo restores the commands that were dropped, which is a `redo`.
-    controls.can_undo = simulation.can_redo();
+    controls.can_undo = panel.dropped.is_some();
+    controls.can_redo = simulation.can_redo();
     controls.can_go_back = simulation.can_go_back();
     LiveState { recording: simulation.recording(), controls }
 }
@@ -337,7 +337,9 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             run_line(repl, &line, panel)?;
         }
         // Going back would drop the later commands, and looking must change nothing.
-        PageInput::Continue(PastMoment { line: Some(line), .. }) if panel.only_looks(&line) => {
+        PageInput::Continue(PastMoment { line: Some(line), .. })
+            if panel.only_looks(line.as_bytes()) =>
+        {
             panel.has_only_looked = true;
             run_line(repl, line.as_bytes(), panel)?;
         }
@@ -348,50 +350,100 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
         {
             panel.notice = Some(KEEPS_DATA.to_owned());
         }
-        PageInput::Continue(PastMoment { commands, virtual_us, line }) => {
-            panel.speed = 0.0;
-            match simulation.continue_from(commands, virtual_us) {
-                Ok(summary) => {
-                    panel.notice = summary;
-                    if let Some(line) = line {
-                        run_line(repl, line.as_bytes(), panel)?;
-                    }
-                }
-                // The line was meant for the past, so it must not run in the present.
-                Err(error) => panel.show_error(&error),
-            }
-        }
-        PageInput::Undo => match simulation.redo(None, &mut NoProgress) {
-            Ok(_) => panel.notice = Some(RESTORED.to_owned()),
-            Err(error) => panel.show_error(&error),
+        PageInput::Continue(moment) => continue_from(repl, moment, panel)?,
+        PageInput::Undo => match panel.dropped.take().map(|branch| simulation.restore(branch)) {
+            Some(Ok(())) => panel.notice = Some(RESTORED.to_owned()),
+            Some(Err(error)) => panel.notice = Some(sentence_of(&error)),
+            None => {}
         },
         PageInput::Preview(..) => {}
     }
     Ok(())
 }
 
+/// Goes back to a moment, and runs its line there. Undo can bring back what this drops.
+fn continue_from(repl: &mut Repl, moment: PastMoment, panel: &mut Panel) -> io::Result<()> {
+    let place = place_of(repl);
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    panel.speed = 0.0;
+    let present = simulation.branch();
+    // After several steps back without a change, Undo returns to before the first.
+    let has_changed = !simulation.can_redo();
+    let summary = match simulation.continue_from(moment.commands, moment.virtual_us) {
+        Ok(summary) => summary,
+        // The line was meant for the past, so it must not run in the present.
+        Err(error) => {
+            panel.notice = Some(sentence_of(&error));
+            return Ok(());
+        }
+    };
+
+    let time = simulation.cluster().now();
+    let earlier = panel.dropped.take().filter(|_| !has_changed);
+    panel.error = None;
+    if let Some(line) = moment.line {
+        run_line(repl, line.as_bytes(), panel)?;
+    }
+    if summary.is_none() || place_of(repl) != place {
+        return Ok(());
+    }
+
+    // A line that has failed at once, such as `kill node9`, is a typo too.
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    if panel.error.is_some() && simulation.can_redo() && simulation.cluster().now() == time {
+        let error = simulation.restore(present).err();
+        panel.notice = error.as_ref().map(sentence_of).or(panel.error.take());
+        panel.has_only_looked = true;
+        panel.dropped = earlier;
+    } else {
+        panel.dropped = earlier.or(Some(present));
+        panel.notice = summary;
+    }
+    Ok(())
+}
+
+/// Returns the title of the session on the page, and the position in its lesson.
+fn place_of(repl: &mut Repl) -> (Option<String>, Option<(usize, usize)>) {
+    let title = repl.current().simulation().map(|simulation| simulation.title.clone());
+    (title, repl.lesson.as_ref().map(Lesson::position))
+}
+
+/// Returns an error and its hint as one line.
+fn sentence_of(error: &CommandError) -> String {
+    let diagnostic = error.diagnostic();
+    let summary = diagnostic.summary().to_string();
+    match diagnostic.hint {
+        Some(hint) => format!("{summary}; {hint}"),
+        None => summary,
+    }
+}
+
 /// Runs a command line from the page, and updates the controls.
 fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
+    let place = place_of(repl);
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let time_before = simulation.cluster().now();
-    let title_before = simulation.title.clone();
     let could_redo = simulation.can_redo();
-    let step_before = repl.lesson.as_ref().map(Lesson::position);
     let old_notice = panel.notice.take();
 
     repl.run_typed(line, panel)?;
 
     // The line may have opened or left a lesson, so look the simulation up again.
-    let step = repl.lesson.as_ref().map(Lesson::position);
+    let has_moved_on = place_of(repl) != place;
+    let is_lesson = repl.lesson.is_some();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     let can_redo = simulation.can_redo();
     // Passing time would discard the undone commands, and a step must begin as it was written.
-    let has_started_over = step.is_some() && simulation.cluster().now() < time_before;
-    if can_redo || has_started_over || step != step_before || simulation.title != title_before {
+    let has_started_over = is_lesson && simulation.cluster().now() < time_before;
+    if can_redo || has_started_over || has_moved_on {
         panel.speed = 0.0;
     }
-    // Keep the old notice while the page's Undo still works, unless there is a new notice.
-    if could_redo && can_redo && panel.notice.is_none() {
+
+    // Undo and its notice last until the next change.
+    let is_change = !(could_redo && can_redo || panel.only_looks(line));
+    if is_change || has_moved_on {
+        panel.dropped = None;
+    } else if panel.dropped.is_some() && panel.notice.is_none() {
         panel.notice = old_notice;
     }
     Ok(())

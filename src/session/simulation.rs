@@ -37,6 +37,7 @@ use kvsim_sim::api::{Error, KeyCount, OpenReport};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 pub use self::data_dir::DataDir;
+pub use self::journal::Branch;
 use self::journal::{Action, Entry, Impact, Journal};
 use self::narration::{Narration, Picture};
 use self::player::Player;

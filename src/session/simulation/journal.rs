@@ -16,6 +16,7 @@
 //! command, it undoes that command, and adds a copy of it that [stops](Stop) at that time.
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 
 use kvsim_core::types::{Duration, ErrorCode, Time};
@@ -40,6 +41,13 @@ pub struct Journal {
     /// The approximate size of all entries.
     bytes: usize,
     pub inputs: Inputs,
+}
+
+/// A copy of a journal's entries, to which the session can return after it has gone another way.
+pub struct Branch {
+    entries: Vec<Entry>,
+    cursor: usize,
+    detour: Vec<Entry>,
 }
 
 /// A command, valid or not, or a paragraph of text between commands.
@@ -214,6 +222,19 @@ impl Journal {
     pub fn set_checkpoint(&mut self) {
         self.discard_undone();
         self.checkpoint = self.cursor;
+    }
+
+    pub fn branch(&self) -> Branch {
+        Branch { entries: self.entries.clone(), cursor: self.cursor, detour: self.detour.clone() }
+    }
+
+    /// Replaces all entries with those of `branch`, and returns the old ones.
+    pub fn switch_to(&mut self, branch: Branch) -> Branch {
+        Branch {
+            entries: mem::replace(&mut self.entries, branch.entries),
+            cursor: mem::replace(&mut self.cursor, branch.cursor),
+            detour: mem::replace(&mut self.detour, branch.detour),
+        }
     }
 
     /// Moves the cursor after a replay of `past`. `past[..cursor]` replaces the done entries, since

@@ -29,7 +29,7 @@ use kvsim_sim::cluster::ClusterConfig;
 
 use super::Simulation;
 use super::journal::{
-    Action, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
+    Action, Branch, Entry, Impact, MAX_JOURNAL_MIB, Stop, command_texts, missing_commands,
 };
 use super::replay::{LARGER_TMPDIR, NEW_SESSION, ReplayError};
 use crate::command::numbers::{counted, duration_literal, timespan};
@@ -217,6 +217,25 @@ impl Simulation {
             counted(dropped as u64, "later command")
         };
         Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
+    }
+
+    /// Returns the session so far, for [`Simulation::restore`].
+    pub fn branch(&self) -> Branch {
+        self.journal.branch()
+    }
+
+    /// Replays the session of `branch` in place of the present one. Unlike `redo`, this still works
+    /// after a change.
+    pub fn restore(&mut self, branch: Branch) -> Result<(), CommandError> {
+        self.stop_time();
+        let present = self.journal.switch_to(branch);
+        let replayed = self.replayable_past().and_then(|past| {
+            self.rebuild(self.config_for(&past), self.journal.cursor(), past, &mut NoProgress)
+        });
+        if replayed.is_err() {
+            self.journal.switch_to(present);
+        }
+        replayed.map_err(|error| error.trying_to("undo"))
     }
 
     fn count_recorded_commands(&self) -> usize {

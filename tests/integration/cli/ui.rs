@@ -417,11 +417,40 @@ fn undo_returns_to_the_present_until_the_next_change() {
     ui.run("nodes");
     assert_eq!(ui.count("kill node"), 3);
 
-    ui.post("/continue", r#"{"commands": 1, "virtual_us": 0, "line": "pause node2"}"#);
-    assert_eq!(
-        ui.wait(|update| update["notice"].to_string().contains("discards 2 undone"))["can_undo"],
-        false
-    );
+    let change = r#"{"commands": 1, "virtual_us": 0, "line": "pause node2"}"#;
+    ui.post("/continue", change);
+    assert_eq!(ui.run("nodes")["can_undo"], true);
+    assert_eq!([ui.count("kill node"), ui.count("pause node2")], [1, 2], "a command and its mark");
+    ui.post("/undo", "");
+    ui.run("nodes");
+    assert_eq!([ui.count("kill node"), ui.count("pause node2")], [3, 0]);
+
+    ui.post("/continue", change);
+    assert_eq!(ui.run("resume node2")["can_undo"], false);
+}
+
+#[test]
+fn undo_of_a_change_in_the_past_leaves_a_replayable_session() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    let hash = ui.run("put a 1; kill node1; put b 2; back; get a")["event_hash"].clone();
+    let line = "config nodes 5; put c 3; put d 4; put e 5; put f 6";
+    ui.post("/continue", &format!(r#"{{"commands": 1, "virtual_us": 0, "line": "{line}"}}"#));
+    ui.post("/undo", "");
+    assert_eq!(ui.run("nodes")["event_hash"], hash);
+    ui.run("redo");
+    assert!(replayable_script(&mut ui).contains("kill node1\nput b 2\n"));
+}
+
+#[test]
+fn failed_command_in_the_past_keeps_the_future() {
+    let mut ui = Ui::start(&[]);
+    let hash = ui.run("put a 1; kill node1")["event_hash"].clone();
+    // The second would succeed in the present.
+    for (line, error) in [("kill node9", "no node named"), ("restart node1", "node1 is")] {
+        ui.post("/continue", &format!(r#"{{"commands": 0, "virtual_us": 0, "line": "{line}"}}"#));
+        let update = ui.wait(|update| update["notice"].to_string().contains(error));
+        assert_eq!(update["event_hash"], hash, "{line}");
+    }
 }
 
 #[test]

@@ -14,13 +14,12 @@ export function followAddress(count: number) {
     const number = Number(/^#lesson-(\d+)$/.exec(location.hash)?.[1]);
     return number <= count ? number : NONE;
   };
-  /** The lessons that the address has asked for, and that kvsim has yet to open. They need no new entry. */
-  let requested: number[] = [];
+  /** The lesson that kvsim is opening for the address. The next request waits for it. */
+  let requested: number | undefined;
   const request = () => {
-    const number = named();
-    if (number === (requested.at(-1) ?? openLesson.peek())) return;
-    requested.push(number);
-    sendInPresent(number === NONE ? "leave" : `lesson ${number}`);
+    if (requested !== undefined || named() === openLesson.peek()) return;
+    requested = named();
+    sendInPresent(requested === NONE ? "leave" : `lesson ${requested}`);
   };
 
   let isFirst = true;
@@ -30,10 +29,9 @@ export function followAddress(count: number) {
     const address = location.pathname + location.search + (number === NONE ? "" : `#lesson-${number}`);
     // At the start, an address without a lesson joins whatever kvsim has open.
     if (isFirst && named() === NONE) history.replaceState(history.state, "", address);
-    else if (isFirst) queueMicrotask(request);
-    else if (number === named()) requested = [];
-    else if (!requested.includes(number)) history.pushState(history.state, "", address);
-    isFirst = false;
+    else if (isFirst || requested !== undefined) queueMicrotask(request);
+    else if (number !== named()) history.pushState(history.state, "", address);
+    [isFirst, requested] = [false, undefined];
   });
   addEventListener("popstate", request);
 }

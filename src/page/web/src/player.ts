@@ -141,7 +141,6 @@ export function seek(to: number) {
   batch(() => {
     playing.value = false;
     isRewound.value = true;
-    origin.value = undefined;
     const step = currentStep.value;
     if (step && (to < step.start || to > step.end)) {
       const passed = countWhile(steps.value, ({ end }) => end < to);
@@ -178,6 +177,7 @@ export function visit(event: Entry) {
 export function endVisit() {
   const from = origin.peek();
   if (!from) return;
+  origin.value = undefined;
   if (!from.isPresent) seek(from.position);
   else if (currentStep.peek()) openStep(from.step, false);
   else toEnd();

@@ -1,7 +1,7 @@
 // The scene that the picture shows, and its content: the ring, the key in focus, the request on the wires and so on.
 import { computed } from "@preact/signals";
 import { layer, LOADING } from "./layers";
-import { acknowledgements, type Operation } from "./model/run";
+import { acknowledgements, type Entry, type Operation } from "./model/run";
 import { Load } from "./model/load";
 import { cluster, currentStep, data, index, run } from "./player";
 import type { Layers, SceneName } from "./recording";
@@ -103,11 +103,14 @@ const lastMovement = computed(() => {
   return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
 });
 
-/** The node that has fallen silent last, and since when. */
+const isQuiet = ({ state, faults }: Entry<"node">) =>
+  ["down", "paused"].includes(state) || faults.some((fault) => fault.startsWith("slow"));
+
+/** The node that has fallen silent or slow last, and since when. */
 const lastSilent = stable(() => {
   const silenced = run.value.all("node", "network").flatMap((event) => {
     if (event.index > index.value) return [];
-    if (event.type === "node") return ["down", "paused"].includes(event.state) ? { ...event, name: event.node } : [];
+    if (event.type === "node") return isQuiet(event) ? { ...event, name: event.node } : [];
     const alone = event.partitions[0]?.sides.find((side) => side.length === 1);
     return alone ? { ...event, name: alone[0] } : [];
   });
@@ -174,5 +177,5 @@ export const titleMark = computed(() => {
   const { problem, start, command, asked } = cluster.value;
   if (!problem || problem.kind === "failed" || problem.key !== wantedKey.value) return undefined;
   const isOvertaken = (start?.index ?? 0) > problem.index || (asked === "key" && command!.index > problem.index);
-  return isOvertaken || ["preview", "movement"].includes(scene.value) ? undefined : problem;
+  return isOvertaken || clicked.value || ["preview", "movement"].includes(scene.value) ? undefined : problem;
 });

@@ -70,7 +70,7 @@ function follow(): EventSource {
     batch(() => {
       if (update.title !== run.value.recording.title) resetView();
       running.value = false;
-      if (speed.value && !update.speed && (update.can_undo || update.lesson)) runTimeSoon();
+      if (speed.value && !update.speed && (update.can_redo || update.lesson)) runTimeSoon();
       const followsInput = update.inputs !== controls.value.inputs;
       controls.value = update;
       receive(update);
@@ -98,8 +98,8 @@ function controlTime() {
     enqueue("/speed", wanted);
   });
   effect(() => {
-    // Passing time would discard the commands that Undo can bring back.
-    const isBack = playing.value && atEnd.value && !lesson.value && !controls.value.can_undo;
+    // Passing time would discard the commands that `redo` can bring back.
+    const isBack = playing.value && atEnd.value && !lesson.value && !controls.value.can_redo;
     if (isTimeHeld.value && isBack) setSpeed(rate.peek());
   });
   effect(() => {

@@ -254,6 +254,16 @@ pageTest("a solved exercise keeps its controls, and the lesson continues from th
   assert.equal(await page.locator(".node.down").count(), 3);
 });
 
+pageTest("the checklist of a solved exercise follows the cluster", async (page, t) => {
+  await openCourse(page, t);
+  await start(page, "Virtual nodes");
+  await continueTo(page, "Exercise");
+  await button(page, "config vnodes 128").click();
+  await verdict(page);
+  await button(page, "config vnodes 4").click();
+  await page.getByRole("img", { name: "not met" }).waitFor();
+});
+
 pageTest("a step says how many remain, also beyond a question", async (page, t) => {
   await page.goto((await serve(t, "ui", "--no-open", write("paced.kvsim", PACED))).url);
   await shows(page, ".remaining", "4 more steps");
@@ -288,6 +298,19 @@ pageTest("the address names the lesson, and Back and Forward follow it", async (
     await page[move]();
     await isAt(number);
   }
+
+  // The replies come late, after the address has moved on.
+  await page.evaluate(async () => {
+    const send = fetch;
+    window.fetch = (...args) => new Promise((resolve) => setTimeout(resolve, 200)).then(() => send(...args));
+    for (const steps of [-1, -1, 1]) {
+      history.go(steps);
+      await new Promise((resolve) => addEventListener("popstate", resolve, { once: true }));
+    }
+  });
+  await isAt(7);
+  await page.goForward();
+  await isAt(11);
 
   // A pasted address opens its lesson in the open page and in a new one. One without a lesson joins the open one.
   await page.goto(`${home}#lesson-2`);

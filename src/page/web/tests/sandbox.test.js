@@ -182,6 +182,7 @@ pageTest("looking at a diagram drops no command", async (page, t) => {
     () => button(page, "Close").click(),
     () => page.keyboard.press("Escape"),
     () => page.locator(".diagram button.row").first().click(),
+    () => page.keyboard.press("ArrowRight").then(() => page.keyboard.press("Escape")),
   ];
   for (const [i, leave] of ways.entries()) {
     await why.click();
@@ -191,6 +192,18 @@ pageTest("looking at a diagram drops no command", async (page, t) => {
     await page.locator(".command", { hasText: "advance 1s" }).nth(i).waitFor();
     assert.deepEqual((await commands(page)).slice(0, CONFLICT.length), CONFLICT);
   }
+});
+
+pageTest("Undo brings back what a change in the past has dropped, while time runs on", async (page, t) => {
+  await openSandbox(page, t);
+  await type(page, "kill node2; restart node2");
+  await button(page, "node2 is killed").click();
+  await button(page, "kill node3").click();
+  await shows(page, ".notice", "dropped 1 later command");
+  await timePasses(page, 2);
+  await button(page, "Undo").click();
+  await shows(page, ".command", "restart node2");
+  assert.deepEqual(await commands(page), [...OPENING, "kill node2", "restart node2"]);
 });
 
 pageTest("time waits while the viewer is in the past", async (page, t) => {

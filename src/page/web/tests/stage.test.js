@@ -142,7 +142,7 @@ pageTest("the controls in the picture type commands", async (page, t) => {
   await assertAccessible(page);
   await button(page.locator(".footer"), "partition node1 | node2,node3").click();
   await button(page.locator(".footer"), "heal").click();
-  await button(page, "Add a node").click();
+  await button(page, "Add a node").dblclick();
   await shows(page, ".answer", "Node added");
   assert.deepEqual(await page.locator(".transcript .command code").allTextContents(), [
     "kill node2",
@@ -151,6 +151,8 @@ pageTest("the controls in the picture type commands", async (page, t) => {
     "heal",
     "addnode node4",
   ]);
+  await type(page, "kill node1 node2 node3; addnode node5");
+  await shows(page, ".caption", "This command has failed.");
 });
 
 pageTest("among 100 nodes, one can be killed and restarted by mouse", async (page, t) => {

@@ -81,7 +81,7 @@ export function describe(run: Run, event: Entry): string {
         return event.value ? `${event.node} stores the record as ${event.value}.` : `${event.node} deletes the record.`;
       if (event.intent) return `${event.node} stores an intent beside the old value of ${shorten(event.key, 24)}.`;
       if (!after) return `${event.node} no longer holds ${event.key}${cause}.`;
-      if (!before || before === after) return `${event.node} stores “${after.text}”${cause}.`;
+      if (!before || before.text === after.text) return `${event.node} stores “${after.text}”${cause}.`;
       return `${event.node} overwrites “${before.text}” with “${after.text}”${cause}.`;
     }
     case "hint":

@@ -34,10 +34,14 @@ export function Caption() {
   const operation = shownOperation();
   // The headline is about the step's own scene.
   const headline = scene.value === givenScene.value ? currentStep.value?.scene?.headline : undefined;
-  const text = headline ? status() : title();
+  // Below a goal, the result of an earlier step would seem to be the student's.
+  const paragraph = currentStep.value?.paragraph;
+  const awaitsMove = paragraph?.type === "exercise" && (cluster.value.command?.index ?? 0) < paragraph.index;
+  const text = !headline ? title() : !awaitsMove && status();
+  const isExplicable = titleMark.value || (problem?.kind === "failed" && !openNode.value);
   const line = text && text !== headline && (
     <span class={classes({ status: true, wrong: titleMark.value })}>
-      {text} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
+      {text} {problem && isExplicable && <WhyButton mark={problem} />}
     </span>
   );
   return (
@@ -90,6 +94,7 @@ function Details() {
     <>
       {isShown && <code>{words(shorten(command.text, MAX_COMMAND))}</code>}{" "}
       <span>{isNews && describe(run.value, latest)}</span>
+      {isShown && !request.value && hasFailed(command) && <b class="wrong">This command has failed.</b>}
       {writeTimestamp()}
       {cluster.value.asked === "ring" && shares()}
       {!latest &&
@@ -99,6 +104,11 @@ function Details() {
       <SceneLink />
     </>
   );
+}
+
+function hasFailed(command: Entry<"command">): boolean {
+  const next = run.value.all("command", "answer").find((event) => event.index > command.index);
+  return next?.type === "answer" && !next.ok && next.index <= index.value;
 }
 
 function isIntroduced(event: Entry): boolean {

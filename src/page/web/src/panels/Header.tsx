@@ -153,6 +153,10 @@ function Help() {
           <p>
             Each kind of message has its own shape, which the legend below the picture names. Only a sample is drawn.
           </p>
+          <p>
+            Goodput counts the requests that succeed, and p99 is the latency that 99% of them stay below. Requests
+            arrive at random, so the counts vary. A write waits for W replicas, and a read for R.
+          </p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>
           <h2>The timeline</h2>
           <p>

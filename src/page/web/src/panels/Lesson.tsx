@@ -120,7 +120,8 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
   const isOpen = isStepOpen.value;
   const isLive = data.mode === "live";
   const solved = isOpen ? undefined : lastOf(step, "solved");
-  const goals = solved?.goals.map((text) => [text, true] as const) ?? (isOpen ? controls.value.goals : []) ?? [];
+  // The student may play on after solving it, and the checklist then follows the cluster.
+  const goals = (isAtExercise.value ? controls.value.goals : solved?.goals.map((text) => [text, true] as const)) ?? [];
   const hasSolution = exercise.solution.length > 0;
   const showSolution = () => (isLive ? sendInPresent("solution") : reveal(exercise, 0));
   const link = (label: string, onClick: () => void, isEnabled = true) => (

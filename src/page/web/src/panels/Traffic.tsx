@@ -68,7 +68,8 @@ function RateSlider() {
     if (!rate) return send("clients stop");
     // Without keys to read, the clients would write a thousand of their own.
     const hasKeys = target.value.nodes.some(({ figures }) => figures?.keys);
-    send(`${hasKeys ? "" : "fill 10; "}clients --rate ${rate} --mix 100/0`);
+    // The report of the old clients would otherwise seem to be that of the new ones.
+    send(`${actual ? "clients stop; " : ""}${hasKeys ? "" : "fill 10; "}clients --rate ${rate} --mix 100/0`);
     runTimeSoon();
   }
 

@@ -51,7 +51,7 @@ export function status(): string | undefined {
 
 function ofStillPicture(): string {
   if (inside.value) return `Inside ${inside.value.name}`;
-  return scene.value === "ring" ? ofRing() : ofValues();
+  return scene.value === "ring" || !cluster.value.nodes.length ? ofRing() : ofValues();
 }
 
 /** Describes the anomaly that has just shown, or else the request on the wires. */

@@ -11,11 +11,14 @@ import { side } from "../view";
 const isOperable = computed(() => data.mode === "live" && (!currentStep.value || isAtExercise.value));
 const offers = (line: string) => isOperable.value && isOffered(line);
 
+/** The second half of a double click would repeat the command, or reverse it. */
+const sendOnce = (line: string) => (click: MouseEvent) => click.detail < 2 && send(line);
+
 export function PowerButton({ name, down }: { name: string; down: boolean }) {
   const line = `${down ? "restart" : "kill"} ${name}`;
   if (!offers(line)) return null;
   return (
-    <button class="power" aria-label={line} title={line} disabled={gone.value} onClick={() => send(line)}>
+    <button class="power" aria-label={line} title={line} disabled={gone.value} onClick={sendOnce(line)}>
       <Icon name="power" />
     </button>
   );
@@ -24,11 +27,11 @@ export function PowerButton({ name, down }: { name: string; down: boolean }) {
 export function Controls() {
   const { nodes, network } = cluster.value;
   const addition = `addnode ${unusedName()}`;
-  if (side.value) return <Cut side={side.value} />;
+  if (side.value) return <Cut side={side.value.filter((chosen) => nodes.some(({ name }) => name === chosen))} />;
   return (
     <div class="buttons">
       {offers(addition) && (
-        <button title={addition} disabled={gone.value} onClick={() => send(addition)}>
+        <button title={addition} disabled={gone.value} onClick={sendOnce(addition)}>
           <Icon name="plus" /> Add a node
         </button>
       )}
@@ -46,7 +49,8 @@ function Cut({ side: chosen }: { side: string[] }) {
   const isProper = chosen.length > 0 && chosen.length < cluster.value.nodes.length;
   return (
     <div class="buttons cut" role="status">
-      {isProper ? <CommandButton line={partitionCommand(chosen)} /> : <b>Click the nodes of one side.</b>}
+      <b>{isProper ? "Click more nodes, or cut here:" : "Click the nodes of one side."}</b>
+      {isProper && <CommandButton line={partitionCommand(chosen)} />}
       <button class="link" onClick={() => (side.value = undefined)}>
         Cancel
       </button>

@@ -32,11 +32,11 @@ export function Gossip() {
   const observers = cluster.value.nodes.filter((node) => node.name !== name && !isDown(node));
   const lanes = observers.map((node) => ({ observer: node.name, opinions: opinionsOf(node.name) }));
   // The axis ends soon after the last change, so that changes in quick succession stay apart.
-  const span = Math.max(MIN_SPAN_US, ...lanes.map(({ opinions }) => opinions.at(-1)!.us * 1.25));
+  const span = Math.max(MIN_SPAN_US, ...lanes.map(({ opinions }) => opinions.at(-1)!.us * 1.35));
   const now = Math.min(span, pace.value.timeAt(position.value) - since);
   return (
     <figure class="gossip">
-      <figcaption>Each node's view of {name}, and the time since it fell silent</figcaption>
+      <figcaption>Each node's view of {name}, and the time since its fault</figcaption>
       {lanes.map(({ observer, opinions }) => (
         <div class="views" role="group" aria-label={`${observer}'s view`}>
           <Badge name={observer} hue={hueOf(observer)} />

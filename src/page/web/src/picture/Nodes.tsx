@@ -1,7 +1,7 @@
 // The nodes in the circle. They are buttons, so that a keyboard reaches them.
 import { computed } from "@preact/signals";
 import { atMost, isDown, type Node, opinionOf } from "../model/cluster";
-import { isRefused, TONES } from "../model/run";
+import { TONES } from "../model/run";
 import { copies, counted, number, shorten, shortTimestamp } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, commands, currentStep, index, isRewound, lastPulse, mayShow, mentions, run } from "../player";
@@ -62,9 +62,8 @@ function holding(name: string) {
   const [last, before] = run.value.survivingStores(key, name, index.value).reverse();
   if (run.value.hasExpired(last, index.value)) return { value: { text: "(expired)", tone: "hollow" } };
   const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
-  // A refused update stores the value that it found once more, under a new version.
-  const end = operation.value?.end;
-  const isRewritten = end && isRefused(end) && last?.value === before?.value;
+  // A refused update or a retry stores the same value once more, under a new version.
+  const isRewritten = last?.value === before?.value;
   return {
     value: run.value.value(key, last?.version),
     timestamp: mentions("timestamp") && last?.version ? shortTimestamp(last.version) : undefined,
@@ -260,7 +259,7 @@ function Card(node: Appearance) {
         {zone && <span class={`zone chip ${zoneTone}`}>{zone}</span>}
         {term && <b>term {term.number}</b>}
         {timestamp && <b class="timestamp">timestamp {timestamp}</b>}
-        {size && <span class="count">{size}</span>}
+        {size && !node.down && <span class="count">{size}</span>}
       </span>
       {meter && (
         <span class="line small gauge">

@@ -1,15 +1,15 @@
 // The messages that nobody has asked to see in slow motion: the clients' traffic, gossip, votes and the like.
 // Each would be over within a frame, so it is shown as a small shape that takes longer. The browser animates them.
-import { effect, signal } from "@preact/signals";
+import { effect, signal, untracked } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { kindOf, type MessageKind, MESSAGE_KINDS } from "../model/describe";
 import type { Entry } from "../model/run";
-import { index, mayShow, pace, playing, pulse, run } from "../player";
+import { heading as title, index, mayShow, pace, playing, pulse, run } from "../player";
 import type { Pulse } from "../recording";
 import { quorums } from "../scene";
 import { reducedMotion } from "../view";
 import { along, heading, keepRight, type Layout, rem, type Wire } from "./layout";
-import { reachOf } from "./Wires";
+import { isLost, messages, reachOf } from "./Wires";
 
 type Particle = Pulse["messages"][number];
 
@@ -20,8 +20,17 @@ const MAX_PARTICLES = 300;
 const spacingMs = (kind: MessageKind) => (kind === "gossip" ? 1.5 * TRAVEL_MS : TRAVEL_MS / 4);
 const KEYFRAMES = [0, 0.25, 0.5, 0.75, 1];
 
-/** The kinds that have been seen, for the legend. */
+/** A lesson leaves a kind out until it has used this term. */
+const TERMS: Partial<Record<MessageKind, string>> = { gossip: "gossip", vote: "elect", hint: "hint" };
+/** The leader's heartbeats and their answers would look like gossip, and outnumber it. */
+const isShown = ({ what }: Particle) => !["heartbeat", "progress"].includes(what) && mayShow(TERMS[kindOf(what)] ?? "");
+
+/** The kinds that have been seen in this recording, for the legend. */
 const seen = signal<(MessageKind | "lost")[]>([]);
+effect(() => {
+  void title.value;
+  seen.value = [];
+});
 
 export function Particles({ layout }: { layout: Layout }) {
   const box = useRef<HTMLDivElement>(null);
@@ -37,7 +46,7 @@ export function Particles({ layout }: { layout: Layout }) {
     const show = (particles: Particle[]) => {
       if (reducedMotion.peek() || document.hidden) return;
       for (const particle of particles)
-        if (!isHeartbeat(particle) && hasRoom(particle)) launch(floor, layout, particle);
+        if (untracked(() => isShown(particle)) && hasRoom(particle)) launch(floor, layout, particle);
     };
     let shown = index.peek();
     const stops = [
@@ -69,9 +78,6 @@ function recorded(event: Entry): Particle[] {
   return [{ ...event, fate: run.peek().messages.get(event.id)!.arrivals[0]?.fate ?? "delivered" }];
 }
 
-/** The leader's heartbeats and their answers would look like gossip, and outnumber it. */
-const isHeartbeat = ({ what }: Particle) => what === "heartbeat" || what === "progress";
-
 function wireOf({ from, to }: Particle, layout: Layout): Wire | undefined {
   if (from === to || [from, to].some((name) => name !== undefined && !layout.nodes.has(name))) return undefined;
   if (from !== undefined && to !== undefined) return layout.wire(from, to);
@@ -91,9 +97,9 @@ function launch(floor: HTMLElement, layout: Layout, particle: Particle) {
   const wire = wireOf(particle, layout);
   if (!wire) return;
   const kind = kindOf(particle.what);
-  const isLost = particle.fate !== "delivered";
+  const dies = particle.fate !== "delivered";
   const reach = reachOf(particle.fate, wire, layout);
-  const kinds = isLost ? [kind, "lost" as const] : [kind];
+  const kinds = dies ? [kind, "lost" as const] : [kind];
   if (kinds.some((it) => !seen.peek().includes(it))) seen.value = [...seen.peek(), ...kinds];
 
   const shape = floor.appendChild(document.createElement("i"));
@@ -104,7 +110,7 @@ function launch(floor: HTMLElement, layout: Layout, particle: Particle) {
   // A little chance keeps the messages of one tick from flying in formation.
   const delay = (legOf(particle, kind) + Math.random() / 5) * TRAVEL_MS;
   shape.animate(keyframes, { duration: TRAVEL_MS * reach, delay }).onfinish = () => {
-    if (!isLost && particle.what !== "error") return shape.remove();
+    if (!dies && particle.what !== "error") return shape.remove();
     shape.className = "particle glyph lost-glyph";
     shape.style.cssText = `translate: ${keyframes.at(-1)!.translate}`;
     shape.animate({ opacity: [1, 1, 0] }, FADE_MS).onfinish = () => shape.remove();
@@ -112,7 +118,13 @@ function launch(floor: HTMLElement, layout: Layout, particle: Particle) {
 }
 
 export function Legend() {
-  const kinds = [...MESSAGE_KINDS, "lost" as const].filter((kind) => seen.value.includes(kind) && mayShow(kind));
+  // The slow motion names requests and replies itself.
+  const onWires = messages.value.flatMap((it) =>
+    isLost(it) ? "lost" : it.send.op === undefined ? kindOf(it.send.what) : [],
+  );
+  const kinds = [...MESSAGE_KINDS, "lost" as const].filter(
+    (kind) => seen.value.includes(kind) || onWires.includes(kind),
+  );
   return (
     <ul class="glyphs" aria-label="Legend">
       {quorums.value && (
@@ -121,7 +133,7 @@ export function Legend() {
         </li>
       )}
       {kinds.map((kind) => (
-        <li>
+        <li key={kind}>
           <i class={`glyph ${kind}-glyph`} /> {kind === "lost" ? "lost or failed" : kind}
         </li>
       ))}

@@ -101,7 +101,7 @@ function Ring() {
 function Rule() {
   const replicas = focus.value?.replicas.length;
   const nodes = replicas === 1 ? "node clockwise holds" : `${replicas} different nodes clockwise hold`;
-  const hasHues = cluster.value.nodes.some(({ hue }) => hue);
+  const hasHues = !cluster.value.nodes.length || cluster.value.nodes.some(({ hue }) => hue);
   const arc = hasHues ? "Each arc has its owner's colour." : "With so many nodes, the ring is grey.";
   const zones = new Set(cluster.value.nodes.map(({ zone }) => zone));
   const rule =

@@ -12,7 +12,7 @@ import { along, beginning, type Box, heading, type Layout, type Point, rem, type
 
 const MAX_MESSAGES = 40;
 
-const isLost = ({ arrivals }: Message) => arrivals.length > 0 && arrivals[0].fate !== "delivered";
+export const isLost = ({ arrivals }: Message) => arrivals.length > 0 && arrivals[0].fate !== "delivered";
 const hasEnded = ({ arrivals }: Message) => arrivals.length > 0 && arrivals[0].index <= index.value;
 const isFeatured = ({ send }: Message) => pace.value.featured.has(send);
 const isReply = ({ send }: Message) => kindOf(send.what) === "reply" || send.what === "vote";
@@ -34,7 +34,7 @@ function lingers(message: Message): boolean {
 }
 
 /** The messages to draw. During playback, those that are not featured are left to `Particles`. */
-const messages = computed(() => {
+export const messages = computed(() => {
   const isShown = (message: Message) => (hasEnded(message) ? lingers(message) : isFeatured(message) || !playing.value);
   const all = draft.value ? [] : [...run.value.messages.values()];
   return all.filter((message) => message.send.index <= index.value && isShown(message)).slice(-MAX_MESSAGES);
