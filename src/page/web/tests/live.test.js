@@ -50,7 +50,7 @@ pageTest("partition, latency, heal and addnode work by mouse", async (page, t) =
   for (const fault of ["partition", "latency"]) await shows(page, ".faults", fault);
   await click(page, "heal");
   await page.locator(".faults").first().waitFor({ state: "detached" });
-  await click(page, "addnode node4");
+  await button(page, "Add a node").click();
   await shows(page, ".caption", "4 nodes share the ring");
 });
 

@@ -88,7 +88,7 @@ function commandLines(): string[] {
   // The text of a long key is cut.
   const key = focus.value && !focus.value.key.endsWith("..") ? focus.value.key : "apple";
   const nextValue = `v${(run.value.keys.get(key)?.values.size ?? 0) + 1}`;
-  const lines = [`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`];
+  const lines = [`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s"];
   // An exercise leaves room for these, and a student should not have to find them in a node's panel.
   if (controls.value.allowed) {
     for (const node of cluster.value.nodes)
