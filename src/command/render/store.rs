@@ -139,7 +139,12 @@ pub(super) fn started(name: &str, answers: bool) -> Findings {
     };
     line(
         format!("{name} {state}."),
-        vec![("node", name.into()), ("records", Value::Null), ("answers", answers.into())],
+        vec![
+            ("node", name.into()),
+            ("records", Value::Null),
+            ("lost_writes", Value::Null),
+            ("answers", answers.into()),
+        ],
     )
 }
 
