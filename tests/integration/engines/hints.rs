@@ -105,8 +105,9 @@ fn assert_hints_work(run: &Run, example: &str) {
 
     let names_refused = |error: &&Value| {
         let (_, hint) = error["message"].as_str().unwrap().split_once("; ").unwrap_or_default();
-        // A line of usage explains the syntax of the command that was typed.
+        // A line of usage, or the help, explains the syntax of the command that was typed.
         !hint.starts_with("usage: ")
+            && hint != format!("see `help {}`", command(error))
             && hint.split([' ', ',', ':', ';', '(', ')', '`']).any(|word| refused.contains(word))
     };
     let wrong: Vec<_> = run.errors.iter().filter(names_refused).collect();
