@@ -116,7 +116,7 @@ fn single_power_loss_loses_no_write() {
                 report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count()
                     as u64;
             assert!(
-                report.notes.iter().any(|note| note.ends_with("restored from the other replicas")),
+                report.notes.iter().any(|note| note.ends_with("the other replicas have")),
                 "{report:?}"
             );
             assert_eq!(state(&cluster, &victim), NodeState::Up);
