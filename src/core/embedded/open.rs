@@ -263,7 +263,7 @@ impl StoreInner {
                  merged, so only writes that none of them kept are gone"
             )
         } else {
-            format!("the lost writes of {names} were restored from the other replicas")
+            format!("{names} may have lost data, and copied what the other replicas have")
         };
         Ok(Some(note))
     }

@@ -301,7 +301,7 @@ fn recover_prefix_restores_from_replicas() {
         panic!("{:?}", store.recovery_notes())
     };
     assert!(aside.contains("so the file was moved to node2/"), "{aside}");
-    assert_eq!(merged, "note: the lost writes of node2 were restored from the other replicas");
+    assert_eq!(merged, "note: node2 may have lost data, and copied what the other replicas have");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
     assert_eq!(fs::read(node.join("00000000000000000001.wal.damaged-1")).unwrap(), bytes);
 
