@@ -1,6 +1,8 @@
 use super::*;
 use crate::api::recording::MarkKind;
 
+const PAGE_CODE: &str = include_str!("../../../../page/page.html");
+
 /// Records an operation of about 1 KB.
 fn operate(tape: &mut Tape, op: u64, marked: Option<(Pool, MarkKind)>) {
     let (id, at) = (GroupId::Operation(op), Time(op * 1_000));
@@ -30,11 +32,20 @@ fn marks(tape: &Tape, wanted: MarkKind) -> u64 {
 
 #[test]
 fn marked_operations_displace_plain_samples() {
+    // The marked operations alone nearly fill the budget.
+    let marked = (BUDGET_BYTES as u64 - 40_000) / 1_000;
     let mut tape = Tape::default();
-    (0..2_880).for_each(|op| {
+    (0..marked * 4).for_each(|op| {
         operate(&mut tape, op, (op % 4 == 0).then_some((Pool::Stale, MarkKind::Stale)))
     });
-    assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (720, 0));
+    assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (marked, 0));
+}
+
+#[test]
+fn budget_leaves_room_for_the_rest_of_a_saved_page() {
+    let counts_and_transcript = 60_000;
+    let bytes = BUDGET_BYTES + PAGE_CODE.len() + counts_and_transcript;
+    assert!(bytes <= 1_000_000, "{bytes} bytes: lower BUDGET_BYTES, or shrink the page");
 }
 
 #[test]
@@ -53,7 +64,7 @@ fn ten_minute_recording_fits_size_limit() {
         }
     }
     let events: usize = tape.events(Time(u64::MAX)).map(|timed| json_len(&timed.event)).sum();
-    let bytes = include_str!("../../../../page/page.html").len() + events;
+    let bytes = PAGE_CODE.len() + events;
 
     assert!(bytes < 995_000, "{bytes}");
     assert_eq!(
