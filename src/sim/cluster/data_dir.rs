@@ -295,7 +295,12 @@ fn settle_recovered(
                 report.notes.push(become_read_only(&cluster.world, &file).to_owned());
                 return Ok(());
             }
-            Err(error) if !cluster.world.hosts.is_empty() => return Err(error),
+            Err(error) if !cluster.world.hosts.is_empty() => {
+                // A node whose WAL has failed cannot store its vote, so name that cause.
+                let hosts = &cluster.world.hosts;
+                let wal_error = hosts.ids().find_map(|id| hosts.wal_error(*id));
+                return Err(wal_error.map_or(error, Error::from));
+            }
             _ => {}
         }
     }

@@ -253,6 +253,23 @@ fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
     assert_sound(&mut cluster);
 }
 
+/// A WAL that fails during the first election also leaves the cluster without a leader.
+#[test]
+fn failed_open_blames_the_disk() {
+    let filled = MemoryDisk::new();
+    cluster_on(3, small(1), Backing::Disk(Arc::new(filled.clone()))).close().unwrap();
+
+    for good_syncs in 0.. {
+        let disk = FaultyDisk::new(Arc::new(filled.after_kill()));
+        disk.fail_syncs_after(good_syncs, SyncFault::Always);
+        let Err(error) = Cluster::open(small(1), Backing::Disk(Arc::new(disk))) else {
+            assert!(good_syncs > 3, "{good_syncs}");
+            break;
+        };
+        assert!(matches!(error, Error::Storage(_)), "after {good_syncs} fsyncs: {error}");
+    }
+}
+
 /// Some logs may have room for their startup records while others do not.
 #[test]
 #[ignore = "slow"]
