@@ -96,7 +96,7 @@ pub(super) fn print_ending(solved: &BTreeSet<usize>, console: &mut Console) -> i
     player::print(&format!("You have solved {solved} of {count} lessons."), console)?;
     if let Some(first) = left.first() {
         let numbers = left.join(", ");
-        player::print(&format!("Still open: {numbers}. Continue with `lesson {first}`."), console)?;
+        player::print(&format!("Unsolved: {numbers}. Continue with `lesson {first}`."), console)?;
     }
     player::print(AFTER_COURSE, console)
 }

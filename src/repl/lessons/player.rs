@@ -12,8 +12,8 @@
 //! 4. Once the question is answered, or the exercise is solved or skipped, the steps continue.
 //!
 //! A terminal can scroll back, but the page shows one step at a time. So there a solved exercise
-//! waits for `next`, and the student can play on. The later steps were written for the solved
-//! cluster, so `next` first undoes that play.
+//! waits for `next`, and the student can run more commands. The later steps were written for the
+//! solved cluster, so `next` first undoes those commands.
 //!
 //! The demo is a lesson that never waits within a chapter. Besides printing, a lesson *narrates*:
 //! it adds its text to the cluster's recording, which the browser page shows.
@@ -223,7 +223,7 @@ impl Lesson {
                 self.check_exercise(console)?;
             }
             (Some(Step::Exercise(_)), LessonWord::Next) if self.is_solved() => {
-                self.continue_after_play(console)?;
+                self.continue_after_solving(console)?;
             }
 
             // The word has no special meaning at this step. There is no step at a chapter's end.
@@ -359,8 +359,8 @@ impl Lesson {
         Ok(())
     }
 
-    /// Undoes the commands since the exercise was solved, and goes on to the next step.
-    fn continue_after_play(&mut self, console: &mut Console) -> Result<(), CommandError> {
+    /// Undoes the commands since the exercise was solved, and continues with the next step.
+    fn continue_after_solving(&mut self, console: &mut Console) -> Result<(), CommandError> {
         if let Some(solved_at) = self.solved_at
             && self.simulation.return_to(solved_at)?
         {

@@ -56,6 +56,6 @@ impl SolvedLessons {
 fn append(path: &Path, number: usize) -> io::Result<()> {
     fs::create_dir_all(files::parent(path))?;
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
-    // The line break comes first, because a damaged file may end in the middle of a line.
+    // The line break comes first, because a corrupt file may end in the middle of a line.
     file.write_all(format!("\n{number}").as_bytes())
 }

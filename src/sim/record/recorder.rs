@@ -20,8 +20,8 @@
 //! This file handles messages and changes of state. [`Recorder`] has further methods in
 //! [operations] (client operations and their anomalies) and [keys] (the versions on each replica).
 //!
-//! The tape samples the whole session, so it has ever less of the present. A live page gets that
-//! from [pulse] and [traffic], which keep nothing for long.
+//! The tape samples the whole session, so it keeps less and less of the present. A live page gets
+//! that from [pulse] and [traffic], which keep nothing for long.
 
 mod caches;
 mod held;

@@ -85,7 +85,7 @@ fn course_ends_with_what_is_left() {
 
     let output = at_prompt(home.path(), "lesson 20; b; solution; next\n");
     let (_, ending) = output.split_once("The end of the course").unwrap();
-    for part in ["solved 18 of 20", "Still open: 3, 7. Continue with `lesson 3`.", "Next, try"] {
+    for part in ["solved 18 of 20", "Unsolved: 3, 7. Continue with `lesson 3`.", "Next, try"] {
         assert!(ending.contains(part), "{ending}");
     }
     assert!(!at_prompt(home.path(), "lesson 20; leave\n").contains("end of the course"));

@@ -333,7 +333,7 @@ pageTest("progress survives a restart, and the ending says what is left", async 
   await start(page, LESSONS.at(-1).title);
   await solve(page, LESSONS.at(-1).solutions);
   await button(page, "Finish").click();
-  await shows(page, ".lessons[open]", /The end of the course.*solved 2 of 20.*still open.*Next,/);
+  await shows(page, ".lessons[open]", /The end of the course.*solved 2 of 20.*unsolved lessons.*Next,/);
   assert.equal(await page.locator(".lessons small").count(), 2);
 });
 

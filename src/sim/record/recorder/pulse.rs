@@ -18,11 +18,11 @@ pub(super) struct PulseSampler {
     /// The number of messages that were offered so far.
     offered: u64,
     /// The candidates, by the kind and the fate of the message.
-    kinds: BTreeMap<(&'static str, &'static str), BTreeMap<Place, Candidate>>,
+    kinds: BTreeMap<(&'static str, &'static str), BTreeMap<Priority, Candidate>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Place {
+struct Priority {
     rank: u64,
     /// The position in order of time.
     sequence: u64,
@@ -69,11 +69,11 @@ impl PulseSampler {
 
     fn offer(&mut self, id: u64, message: Candidate) {
         // A hash stands in for a random number, which would change the run.
-        let place = Place { rank: scatter(id), sequence: self.offered };
+        let priority = Priority { rank: scatter(id), sequence: self.offered };
         self.offered += 1;
 
         let candidates = self.kinds.entry((message.what, message.fate)).or_default();
-        candidates.insert(place, message);
+        candidates.insert(priority, message);
         if candidates.len() > Pulse::MAX_MESSAGES {
             candidates.pop_last();
         }
@@ -83,9 +83,9 @@ impl PulseSampler {
         // In turn 0 each kind gives its best candidate, in turn 1 its second best, and so on.
         let mut chosen: Vec<_> =
             self.kinds.into_values().flat_map(|kind| kind.into_iter().enumerate()).collect();
-        chosen.sort_by_key(|(turn, (place, _))| (*turn, *place));
+        chosen.sort_by_key(|(turn, (priority, _))| (*turn, *priority));
         chosen.truncate(Pulse::MAX_MESSAGES);
-        chosen.sort_by_key(|(_, (place, _))| place.sequence);
+        chosen.sort_by_key(|(_, (priority, _))| priority.sequence);
 
         let name_of = |node| world.hosts.shared_name(node);
         let mut pulse = Pulse { virtual_us: world.now, ..Pulse::default() };

@@ -11,8 +11,9 @@ use crate::bounded::push_bounded;
 
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    /// The last seconds in which requests ended, with their numbers. The latest is `open`.
+    /// The earlier seconds in which requests ended, each with its number since the start.
     closed: VecDeque<(u64, TrafficSecond)>,
+    /// The requests of the latest such second, whose number is `open_number`.
     open: OpStats,
     open_number: u64,
 }

@@ -97,7 +97,7 @@ function Lessons({ lessons }: { lessons: ListedLesson[] }) {
           <h2>{isEnding.value ? "The end of the course" : "Lessons"}</h2>
           <p>
             You have solved {solved.length} of {lessons.length} lessons.
-            {isEnding.value && solved.length < lessons.length && " Those without a tick are still open."}
+            {isEnding.value && solved.length < lessons.length && " The unsolved lessons have no tick."}
           </p>
           {isEnding.value && (
             <p class="conclusion">

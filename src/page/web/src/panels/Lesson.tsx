@@ -120,7 +120,7 @@ function Exercise({ exercise, step }: { exercise: Entry<"exercise">; step: Step 
   const isOpen = isStepOpen.value;
   const isLive = data.mode === "live";
   const solved = isOpen ? undefined : lastOf(step, "solved");
-  // The student may play on after solving it, and the checklist then follows the cluster.
+  // The student may run more commands after solving it, and the checklist then follows the cluster.
   const goals = (isAtExercise.value ? controls.value.goals : solved?.goals.map((text) => [text, true] as const)) ?? [];
   const hasSolution = exercise.solution.length > 0;
   const showSolution = () => (isLive ? sendInPresent("solution") : reveal(exercise, 0));

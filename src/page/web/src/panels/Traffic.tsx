@@ -40,7 +40,7 @@ function Chart(props: { name: string; values: (number | undefined)[]; format: (v
   const last = values.at(-1);
   const bars = values.map((value = 0, i) => `M${SECONDS - values.length + i} 1h.8v${-value / (most || 1)}h-.8z`);
   return (
-    <figure class={name} title={`The most in the last ${SECONDS} seconds: ${format(most)}`}>
+    <figure class={name} title={`Peak in the last ${SECONDS} seconds: ${format(most)}`}>
       <figcaption>
         {name} <b>{last === undefined ? "–" : format(last)}</b>
       </figcaption>
