@@ -8,6 +8,9 @@ const NONE = 0;
 const isConnected = computed(() => controls.value.solved !== undefined);
 const openLesson = computed(() => controls.value.lesson_number ?? NONE);
 
+const addressOf = (number: number) =>
+  location.pathname + location.search + (number === NONE ? "" : `#lesson-${number}`);
+
 /** Keeps the address and kvsim at the same one of `count` lessons. */
 export function followAddress(count: number) {
   const named = () => {
@@ -17,7 +20,10 @@ export function followAddress(count: number) {
   /** The lesson that kvsim is opening for the address. The next request waits for it. */
   let requested: number | undefined;
   const request = () => {
-    if (requested !== undefined || named() === openLesson.peek()) return;
+    if (requested !== undefined) return;
+    // This removes the number of a lesson that does not exist.
+    history.replaceState(history.state, "", addressOf(named()));
+    if (named() === openLesson.peek()) return;
     requested = named();
     sendInPresent(requested === NONE ? "leave" : `lesson ${requested}`);
   };
@@ -26,7 +32,7 @@ export function followAddress(count: number) {
   effect(() => {
     if (!isConnected.value) return;
     const number = openLesson.value;
-    const address = location.pathname + location.search + (number === NONE ? "" : `#lesson-${number}`);
+    const address = addressOf(number);
     // At the start, an address without a lesson joins whatever kvsim has open.
     if (isFirst && named() === NONE) history.replaceState(history.state, "", address);
     else if (isFirst || requested !== undefined) queueMicrotask(request);

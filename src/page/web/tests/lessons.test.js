@@ -320,6 +320,13 @@ pageTest("the address names the lesson, and Back and Forward follow it", async (
     await page.goto(home + hash);
     await isAt(5);
   }
+
+  // The address of a lesson that does not exist is corrected, also if no lesson is open.
+  for (const hash of ["#lesson-98", "#lesson-99"]) {
+    await page.goto(home + hash);
+    await page.waitForURL(home, { timeout: 5_000 });
+    await isAt(undefined);
+  }
 });
 
 pageTest("progress survives a restart, and the ending says what is left", async (page, t) => {
