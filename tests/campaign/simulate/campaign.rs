@@ -1,4 +1,4 @@
-//! Plays the seeds that the flags select, and reports the totals and the first failure.
+//! Plays the seeds that the flags select, and reports the totals and the failing seeds.
 
 mod gate;
 mod report;
@@ -17,6 +17,7 @@ use kvsim::command::render::{TextStyle, TextWriter};
 use kvsim::command::units::duration as parse_duration;
 use kvsim_campaign::plan::SeedPlan;
 use kvsim_campaign::profile::Profile;
+use kvsim_campaign::seed_run::SeedOutcome;
 use kvsim_campaign::story::Story;
 use kvsim_campaign::{seed_run, shrink};
 
@@ -27,15 +28,10 @@ use self::runner::{Campaign, FailedSeed};
 #[derive(clap::Args, Clone, Debug)]
 pub struct CampaignFlags {
     /// Run seeds A to B, excluding B; --seed N runs a single seed [default: 1..1001]
-    #[arg(
-        long,
-        value_name = "A..B",
-        value_parser = parse_seeds,
-        conflicts_with_all = ["duration", "minutes"]
-    )]
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
     pub seeds: Option<(u64, u64)>,
 
-    /// Run seeds, starting at 1, for this long: 90s, 10m, 1h
+    /// Run seeds for this long, starting at 1 or at the first of --seeds: 90s, 10m, 1h
     #[arg(
         long = "for",
         value_name = "D",
@@ -193,8 +189,8 @@ pub enum CampaignStatus {
 
 /// Plays a campaign. Setting `stop` ends it after the seeds under way.
 ///
-/// The summary goes to `out`. So does the report of a failing seed, except with JSON: then it goes
-/// to `err`. A progress bar is drawn on standard error if that is a terminal. A reader that stops
+/// The summary goes to `out`. So do the reports of failing seeds, except with JSON: then they go to
+/// `err`. A progress bar is drawn on standard error if that is a terminal. A reader that stops
 /// early, such as `head`, does not change the status.
 pub fn run(
     config: &CampaignConfig,
@@ -203,6 +199,47 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> io::Result<CampaignStatus> {
+    run_with(config, style, stop, [out, err], &|seed| runner::play_seed(config, seed))
+}
+
+/// Like [`run`], with the function that plays a seed.
+fn run_with(
+    config: &CampaignConfig,
+    style: TextStyle,
+    stop: &AtomicBool,
+    [out, err]: [&mut dyn Write; 2],
+    play: &(impl Fn(u64) -> SeedOutcome + Sync),
+) -> io::Result<CampaignStatus> {
+    let bar = progress_bar(config);
+    let mut reported = 0;
+    let mut written = Ok(());
+    let campaign = runner::play_all(config, stop, play, |Campaign { totals, failed, .. }| {
+        let seeds = counted(totals.seeds, "seed");
+        let ops = grouped(totals.ops());
+        let faults = grouped(totals.faults());
+        bar.set_position(totals.seeds);
+        bar.set_message(format!("{seeds}, {ops} operations, {faults} faults"));
+
+        // A campaign may take hours, so a failure is reported at once.
+        if let Some(failure) = failed.get(reported)
+            && written.is_ok()
+        {
+            let stream = if config.json { &mut *err } else { &mut *out };
+            let is_first = reported == 0;
+            written =
+                bar.suspend(|| report_failure(config, style, failure, is_first, stop, stream));
+            reported += 1;
+        }
+    });
+    bar.finish_and_clear();
+
+    match written.and_then(|()| report_summary(config, style, &campaign, out)) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(campaign.status()),
+    }
+}
+
+fn progress_bar(config: &CampaignConfig) -> ProgressBar {
     let (bar, template) = match config.duration {
         Some(_) => (ProgressBar::new_spinner(), "{elapsed} {msg}"),
         None => (
@@ -210,36 +247,17 @@ pub fn run(
             "{msg} {bar:30} {percent:>3}%",
         ),
     };
-    bar.set_style(
+    bar.with_style(
         ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    );
-    let campaign = runner::play_all(config, stop, |totals| {
-        let seeds = counted(totals.seeds, "seed");
-        let ops = grouped(totals.ops());
-        let faults = grouped(totals.faults());
-        bar.set_position(totals.seeds);
-        bar.set_message(format!("{seeds}, {ops} operations, {faults} faults"));
-    });
-
-    bar.finish_and_clear();
-
-    match report_campaign(config, style, &campaign, stop, out, err) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-        _ => Ok(campaign.status()),
-    }
+    )
 }
 
-fn report_campaign(
+fn report_summary(
     config: &CampaignConfig,
     style: TextStyle,
     campaign: &Campaign,
-    stop: &AtomicBool,
     out: &mut dyn Write,
-    err: &mut dyn Write,
 ) -> io::Result<()> {
-    if let Some(failed) = &campaign.failed {
-        report_failure(config, style, failed, stop, if config.json { err } else { &mut *out })?;
-    }
     if config.json {
         out.write_all(&report::json(config, campaign))?;
     } else {
@@ -250,19 +268,37 @@ fn report_campaign(
     out.flush()
 }
 
-/// Prints the violation and its seed at once, and the shrunk run when it is found.
+/// Prints the violation and its seed at once. Shrinking can take minutes, so only the first failure
+/// of a campaign is followed by its shrunk run.
 fn report_failure(
+    config: &CampaignConfig,
+    style: TextStyle,
+    failure: &FailedSeed,
+    is_first: bool,
+    stop: &AtomicBool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let mut page = TextWriter::new(style);
+    if !is_first {
+        page.line("");
+    }
+    report::violation(&mut page, config, failure.seed, &failure.violation);
+    out.write_all(&page.into_bytes())?;
+    out.flush()?;
+
+    if is_first {
+        report_shrunk_run(config, style, failure, stop, out)?;
+    }
+    out.flush()
+}
+
+fn report_shrunk_run(
     config: &CampaignConfig,
     style: TextStyle,
     &FailedSeed { seed, ref violation, steps }: &FailedSeed,
     stop: &AtomicBool,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let mut page = TextWriter::new(style);
-    report::violation(&mut page, config, seed, violation);
-    out.write_all(&page.into_bytes())?;
-    out.flush()?;
-
     let bar = ProgressBar::new_spinner()
         .with_message("shrinking it to a smaller run with the same failure");
     let plan = config.whole_plan(seed);

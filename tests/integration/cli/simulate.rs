@@ -86,6 +86,13 @@ fn campaign_stops_after_duration() {
 }
 
 #[test]
+fn timed_campaign_starts_at_given_seed() {
+    let (code, out, said) = simulate("--seeds 500..1000000000 --for 200ms --ops 10 --format json");
+    assert_eq!((code, said.as_str()), (Some(0), ""));
+    assert_eq!(parsed(out.trim_end())["first_seed"], 500, "{out}");
+}
+
+#[test]
 fn invalid_arguments_are_rejected() {
     for (flags, why) in [
         ("--seeds 5..5", "A..B"),
@@ -93,7 +100,6 @@ fn invalid_arguments_are_rejected() {
         ("--seeds 1..3 --seed 2", "--seed cannot be used with"),
         ("--gate ci --seed 2", "--seed cannot be used with"),
         ("--gate ci --seeds 1..3", "cannot be used with"),
-        ("--seeds 1..3 --minutes 1", "cannot be used with"),
         ("--for 1m --minutes 1", "cannot be used with"),
         ("--for 1m --seed 2", "--seed cannot be used with"),
         ("--for 10", "a duration above zero"),

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::gate::MAX_UNDECIDED_PERCENT;
 use super::{
     CampaignConfig, CampaignStatus,
-    runner::{Campaign, FailedSeed},
+    runner::{Campaign, FailedSeed, MAX_FAILURES},
 };
 
 /// Writes the summary as text.
@@ -32,7 +32,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
         (1, first) => format!("seed {first}"),
         (count, first) => format!("{} seeds, {first} to {}", grouped(count), first + count - 1),
     };
-    if campaign.failed.is_some() {
+    if !campaign.failed.is_empty() {
         page.line("");
     }
     page.lead(&format!("{seeds}, profile {}", config.profile.name()));
@@ -80,19 +80,32 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     ));
     page.line(&format!("campaign hash {:016x}", totals.hash));
 
-    let unchecked =
-        format!("{} of {} unchecked", grouped(totals.undecided), counted(totals.seeds, "seed"));
-    match &campaign.failed {
-        None if campaign.is_stopped => page.lead("stopped: no violation so far"),
-        None if totals.is_undecided() => page.lead(&format!(
-            "undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT}%"
-        )),
-        None if totals.undecided > 0 => page.lead(&format!("no violation found; {unchecked}")),
-        None => page.lead("no violation"),
-        Some(FailedSeed { seed, .. }) => page.error(&format!("seed {seed} violates an invariant")),
+    if campaign.failed.is_empty() {
+        page.lead(&verdict_without_violation(campaign));
+    }
+    for FailedSeed { seed, violation, .. } in &campaign.failed {
+        page.error(&format!("seed {seed} violates {}", violation.invariant.name()));
+    }
+    if campaign.has_given_up() {
+        page.line(&format!("a campaign ends when {MAX_FAILURES} seeds have failed"));
     }
     for lack in &campaign.lacks {
         page.error(&format!("below the minimum for --gate: {lack}"));
+    }
+}
+
+fn verdict_without_violation(campaign: &Campaign) -> String {
+    let totals = &campaign.totals;
+    let unchecked =
+        format!("{} of {} unchecked", grouped(totals.undecided), counted(totals.seeds, "seed"));
+    if campaign.is_stopped {
+        "stopped: no violation so far".to_owned()
+    } else if totals.is_undecided() {
+        format!("undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT}%")
+    } else if totals.undecided > 0 {
+        format!("no violation found; {unchecked}")
+    } else {
+        "no violation".to_owned()
     }
 }
 
@@ -110,8 +123,7 @@ fn ranked(counts: &BTreeMap<&str, u64>) -> String {
 pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let totals = &campaign.totals;
     let probes: Value = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
-    let failed = campaign.failed.as_ref();
-    let violation = failed.map(|FailedSeed { seed, violation, .. }| {
+    let violations = campaign.failed.iter().map(|FailedSeed { seed, violation, .. }| {
         json!({
             "seed": seed,
             "invariant": violation.invariant.name(),
@@ -140,7 +152,7 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
         "first_undecided": campaign.first_undecided,
         "probes_unmet": totals.unmet(),
         "below_floor": campaign.lacks,
-        "violations": violation.as_slice(),
+        "violations": violations.collect::<Value>(),
         "campaign_hash": format!("{:016x}", totals.hash),
         "virtual_us": totals.virtual_us,
         "elapsed_us": campaign.elapsed.as_micros() as u64,

@@ -1,8 +1,7 @@
-//! Plays many seeds on all cores, until one fails.
+//! Plays many seeds on all cores, and goes on after a violation until [`MAX_FAILURES`] have failed.
 //!
-//! Seeds are begun in order, and none above one that has failed. So the first failing seed is the
-//! same on every machine, and so is the campaign's hash, which covers the seeds up to that one in
-//! order. Some seeds are played twice, and must give the same hash (DET-1).
+//! Seeds are begun and counted in order. So the failing seeds are the same on every machine, and so
+//! is the campaign's hash. Some seeds are played twice, and must give the same hash (DET-1).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -17,10 +16,10 @@ use super::{CampaignConfig, CampaignStatus, gate::Totals};
 /// A campaign that has ended.
 #[derive(Debug, Default)]
 pub(super) struct Campaign {
-    /// The sums over all seeds, up to the first that failed or was not played.
+    /// The sums over all seeds, up to the first that was not played.
     pub totals: Totals,
-    /// The first seed that failed.
-    pub failed: Option<FailedSeed>,
+    /// The seeds that failed, in order.
+    pub failed: Vec<FailedSeed>,
     /// The first seed with an [unchecked history](SeedOutcome::is_undecided).
     pub first_undecided: Option<u64>,
     /// The time that it took, by the wall clock.
@@ -48,55 +47,62 @@ impl Campaign {
         if outcome.is_undecided && self.first_undecided.is_none() {
             self.first_undecided = Some(seed);
         }
-        self.failed =
-            outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
+        if let Some(violation) = outcome.violation {
+            self.failed.push(FailedSeed { seed, violation, steps: outcome.steps });
+        }
+    }
+
+    /// Returns true if so many seeds have failed that the campaign ends.
+    pub fn has_given_up(&self) -> bool {
+        self.failed.len() == MAX_FAILURES
     }
 
     pub fn status(&self) -> CampaignStatus {
-        match self.failed {
-            Some(_) => CampaignStatus::Violated,
-            None if self.is_stopped => CampaignStatus::Stopped,
-            None if !self.lacks.is_empty() => CampaignStatus::BelowFloor,
-            None if self.totals.is_undecided() => CampaignStatus::Undecided,
-            None => CampaignStatus::Clean,
+        if !self.failed.is_empty() {
+            CampaignStatus::Violated
+        } else if self.is_stopped {
+            CampaignStatus::Stopped
+        } else if !self.lacks.is_empty() {
+            CampaignStatus::BelowFloor
+        } else if self.totals.is_undecided() {
+            CampaignStatus::Undecided
+        } else {
+            CampaignStatus::Clean
         }
     }
 }
 
-/// Plays the seeds of `config`, and calls `progress` after each. Setting `stop` ends it after the
-/// seeds under way.
+/// Calls `play` with the seeds of `config`, and `progress` after each. Setting `stop` ends it after
+/// the seeds under way.
 #[expect(clippy::disallowed_methods, reason = "the duration of a campaign is the user's time")]
 pub(super) fn play_all(
     config: &CampaignConfig,
     stop: &AtomicBool,
-    progress: impl Fn(&Totals),
+    play: &(impl Fn(u64) -> SeedOutcome + Sync),
+    mut progress: impl FnMut(&Campaign),
 ) -> Campaign {
     let started = Instant::now();
     let first = *config.seeds.start();
     let taken = AtomicU64::new(0);
-    // A failing seed lowers this, so that no higher seed is begun.
-    let last = &AtomicU64::new(*config.seeds.end());
     let take_seed = &|| {
         let is_over = stop.load(Relaxed)
             || config.duration.is_some_and(|duration| started.elapsed() >= duration);
-        if is_over { None } else { first.checked_add(taken.fetch_add(1, Relaxed)) }
+        if is_over {
+            return None;
+        }
+        let seed = first.checked_add(taken.fetch_add(1, Relaxed))?;
+        config.seeds.contains(&seed).then_some(seed)
     };
 
     let mut campaign = Campaign::default();
     thread::scope(|scope| {
-        let (sender, receiver) = mpsc::channel();
+        let (sender, receiver) = mpsc::sync_channel(config.threads);
         // The last thread gets the original sender. So the channel closes when all threads have
         // ended.
         for sender in std::iter::repeat_n(sender, config.threads) {
             scope.spawn(move || {
-                while let Some(seed) = take_seed()
-                    && seed <= last.load(Relaxed)
-                {
-                    let outcome = play_seed(config, seed);
-                    if outcome.violation.is_some() {
-                        last.fetch_min(seed, Relaxed);
-                    }
-                    if sender.send((seed, outcome)).is_err() {
+                while let Some(seed) = take_seed() {
+                    if sender.send((seed, play(seed))).is_err() {
                         break;
                     }
                 }
@@ -108,15 +114,16 @@ pub(super) fn play_all(
         let mut next = first;
         for (seed, outcome) in receiver {
             early.insert(seed, outcome);
-            // Seeds above a failed one may have been under way. Counting them would make the totals
-            // depend on timing.
-            while let Some(outcome) = early.remove(&next)
-                && campaign.failed.is_none()
-            {
+            while let Some(outcome) = early.remove(&next) {
                 campaign.add(next, outcome);
+                progress(&campaign);
+                // Higher seeds may be under way. Counting them would make the totals depend on
+                // timing. Their threads end when they find the channel closed.
+                if campaign.has_given_up() {
+                    return;
+                }
                 next = next.saturating_add(1);
             }
-            progress(&campaign.totals);
         }
     });
 
@@ -128,7 +135,7 @@ pub(super) fn play_all(
     Campaign { elapsed: started.elapsed(), is_stopped, lacks, ..campaign }
 }
 
-fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
+pub(super) fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
     let plan = config.plan(seed);
     let mut outcome = play(&plan);
     if outcome.violation.is_none() && seed.is_multiple_of(TWICE_EVERY) {
@@ -147,5 +154,7 @@ fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
     outcome
 }
 
+/// If this many seeds fail, the bug is common, and more seeds would only take time.
+pub(super) const MAX_FAILURES: usize = 20;
 /// One seed in this many is played twice.
 const TWICE_EVERY: u64 = 50;

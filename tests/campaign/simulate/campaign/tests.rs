@@ -341,6 +341,49 @@ fn stopped_campaign_reports_progress() {
     assert!(String::from_utf8(told).unwrap().contains("stopped: no violation so far"));
 }
 
+/// Plays seeds 1 to 99, of which those that `fail` report a violation. Returns the output.
+fn output_with_failures(json: bool, threads: u16, fails: fn(u64) -> bool) -> String {
+    let settings = CampaignConfig { json, ..settings((1, 100), Profile::Network, 1, threads) };
+    let play = |seed: u64| {
+        let invariant = if seed.is_multiple_of(2) { Invariant::Kv1 } else { Invariant::Mem2 };
+        let violation = fails(seed).then(|| Violation::described(invariant, "planted"));
+        SeedOutcome { violation, ..SeedOutcome::default() }
+    };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let stop = AtomicBool::new(false);
+    let status = run_with(&settings, TextStyle::default(), &stop, [&mut out, &mut err], &play);
+    assert_eq!(status.unwrap(), CampaignStatus::Violated);
+    String::from_utf8(out).unwrap()
+}
+
+#[test]
+fn campaign_lists_each_failing_seed() {
+    let fails = |seed| [7, 40, 99].contains(&seed);
+
+    let text = output_with_failures(false, 3, fails);
+    assert!(text.contains("99 seeds, 1 to 99"), "{text}");
+    assert_eq!(text.matches("to reproduce: cargo simulate --seed ").count(), 3, "{text}");
+    let list = "seed 7 violates MEM-2\nseed 40 violates KV-1\nseed 99 violates MEM-2\n";
+    assert!(text.ends_with(list), "{text}");
+
+    let summary: serde_json::Value =
+        serde_json::from_str(&output_with_failures(true, 3, fails)).unwrap();
+    let violations = summary["violations"].as_array().unwrap().iter();
+    let listed: Vec<_> =
+        violations.map(|it| format!("{} {}", it["seed"], it["invariant"])).collect();
+    assert_eq!(listed, ["7 \"MEM-2\"", "40 \"KV-1\"", "99 \"MEM-2\""]);
+}
+
+#[test]
+fn common_failure_ends_campaign_at_same_seed() {
+    for threads in [1, 5] {
+        let text = output_with_failures(false, threads, |seed| seed.is_multiple_of(2));
+        assert!(text.contains("40 seeds, 1 to 40"), "{text}");
+        let end = "seed 40 violates KV-1\na campaign ends when 20 seeds have failed\n";
+        assert!(text.ends_with(end), "{text}");
+    }
+}
+
 #[test]
 fn undecided_seed_does_not_count_as_passed() {
     let ending = |seeds: u64, undecided: &[u64]| {
