@@ -252,7 +252,11 @@ impl Election {
                     prospective > term && newest >= self.newest() && !self.hears_leader(now);
                 out.messages.push((from, PreVoteAnswer { term, prospective, granted }));
             }
-            PreVoteAnswer { prospective, granted: true, .. } if prospective == self.next_term() => {
+            // `prospective` alone does not tell the term of the request, because a node also asks
+            // for the term after one that it knows only from gossip.
+            PreVoteAnswer { prospective, granted: true, .. }
+                if is_current && prospective == self.next_term() =>
+            {
                 self.on_pre_vote(now, from, rng, out);
             }
             VoteRequest { newest, .. } if is_current && self.may_vote(from, newest) => {

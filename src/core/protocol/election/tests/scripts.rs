@@ -65,7 +65,7 @@ enum Command {
     /// Tells the second node whom the first knows as the leader, as gossip does.
     Gossip(u32, u32),
     /// Delivers a made-up message: `inject 1 2 vote_request term=5`. It grants, and claims the
-    /// newest topology.
+    /// newest topology. A pre-vote is for the receiver's next term.
     Inject {
         from: u32,
         to: u32,
@@ -172,7 +172,9 @@ impl Cluster {
     fn made_up(&self, to: u32, kind: &str, term: u64) -> ElectionMessage {
         let newest = TopologyOrder { term: 99, epoch: Epoch(99) };
         match kind {
-            "pre_vote_answer" => PreVoteAnswer { term, prospective: term + 1, granted: true },
+            "pre_vote_answer" => {
+                PreVoteAnswer { term, prospective: self.nodes[&to].next_term(), granted: true }
+            }
             "vote_request" => VoteRequest { term, newest },
             "vote_answer" => VoteAnswer { term, granted: true },
             "heartbeat" => Heartbeat { term, committed: Some(Epoch(9)) },
