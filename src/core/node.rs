@@ -71,7 +71,6 @@ pub use admin::{
     missing_voters, removal, vnodes_of_weight,
 };
 pub use commit::CommitResult;
-pub use control_plane::MAX_LINGER;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, SWEEP_EVERY};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};
 pub use outage::{NodeOutage, RestoreWait};
@@ -319,8 +318,7 @@ impl Node {
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
             return self.report_rollback(&envelope);
         }
-        // A node is shunned once it was removed from the ring and its grace period is over.
-        if self.control.shuns(now, self.id(), envelope.from) {
+        if self.control.shuns(self.id(), &envelope) {
             return self.turn_away(now, *envelope);
         }
 
@@ -776,10 +774,10 @@ impl Node {
     }
 
     /// Returns `true` if the node would ignore this message's content.
-    pub fn ignores(&self, now: &Now, envelope: &Envelope) -> bool {
+    pub fn ignores(&self, envelope: &Envelope) -> bool {
         let is_gossip = matches!(envelope.body, Body::Agent(AgentMessage::Gossip { .. }));
         self.control.distrusts(self.id(), envelope)
-            || (!is_gossip && self.control.shuns(now, self.id(), envelope.from))
+            || (!is_gossip && self.control.shuns(self.id(), envelope))
     }
 
     /// Returns why this node cannot serve clients, or `None` if it can.

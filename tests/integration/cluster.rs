@@ -31,6 +31,7 @@ mod power_loss;
 mod public_api;
 mod rare_faults;
 mod rebalancing;
+mod removed_nodes;
 mod repairs;
 mod ring_change;
 mod time_bounds;
@@ -43,11 +44,13 @@ mod zones;
 
 use kvsim::command::{Response, execute, parse, split};
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Level};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::ring_change::SILENCE_TIMEOUT;
-use kvsim_core::types::Duration;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Duration, NodeId};
 use kvsim_sim::api::{AdminCommand, Diagnostic, Fault, KillStage, MessageKind, OpenReport};
+use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 /// A cluster in memory with node1 to nodeN. Every event is judged.
@@ -82,6 +85,47 @@ fn add_nodes(nodes: u32, (mut cluster, opened): (Cluster, OpenReport)) -> Cluste
         cluster.add_node(&format!("node{number}"), 1.0).unwrap();
     }
     cluster
+}
+
+/// Returns a watched cluster of node1 to nodeN that has a leader.
+fn running(nodes: usize, config: ClusterConfig) -> Cluster {
+    running_with(nodes, config, TestOptions::default())
+}
+
+fn running_with(nodes: usize, config: ClusterConfig, test_options: TestOptions) -> Cluster {
+    let config = ClusterConfig { nodes, vnodes: 4, ..config };
+    let (mut cluster, _) =
+        Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
+    cluster.watch(true);
+    play_until(&mut cluster, |world| world.ready_leader().is_some());
+    cluster
+}
+
+fn recovering(seed: u64) -> ClusterConfig {
+    ClusterConfig {
+        seed,
+        recover_prefix: true,
+        sync: SyncPolicy::Always,
+        ..ClusterConfig::default()
+    }
+}
+
+/// Plays events up to the first after which the condition holds.
+#[track_caller]
+fn play_until(cluster: &mut Cluster, holds: impl Fn(&WorldView) -> bool) {
+    let deadline = cluster.now() + Duration::from_secs(20);
+    while !holds(&cluster.world_view()) {
+        assert!(cluster.step(), "the situation does not arise");
+        assert!(cluster.now() < deadline, "the situation does not arise");
+    }
+}
+
+fn via(node: &str, level: Level) -> RequestOptions {
+    RequestOptions { via: Some(node.to_owned()), ..at(level) }
+}
+
+fn stage_on(world: &WorldView, node: u32) -> Option<Stage> {
+    world.hosts.topology_at(NodeId(node))?.stage()
 }
 
 /// Few tokens, so that rings are quickly made.

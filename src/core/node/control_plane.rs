@@ -7,10 +7,8 @@
 //!   was synced, and notices if that goes backwards.
 //! - A node *shuns* a peer that was removed. If restarted, that peer may form a second cluster with
 //!   a higher epoch, whose topology would replace ours and could clear all keys. A peer that has
-//!   just left may first *linger* for a grace period, because it still has clients to serve and may
-//!   be leading its own removal.
-
-use std::collections::BTreeMap;
+//!   just left still has clients, though, and a restarted node cannot know how long ago it left. So
+//!   the messages that only serve those clients always count.
 
 use super::commit::Deferred;
 use super::hinted_handoff::HintedHandoff;
@@ -23,13 +21,7 @@ use crate::protocol::message::Request;
 use crate::protocol::witness::Witness;
 use crate::ring::topology::Topology;
 use crate::types::sync::Arc;
-use crate::types::{Duration, Limits, NodeId, Time};
-
-/// How long a node that has left the ring may take to finish its work.
-pub const MAX_LINGER: Duration = Duration::from_secs(15);
-/// Of the joins that a node has missed, only this many of the latest get a grace period. Older ones
-/// are unlikely to have ended within [`MAX_LINGER`].
-const MAX_MISSED_JOINS: usize = 8;
+use crate::types::{Limits, NodeId, Time};
 
 /// A node's agent, and what the node knows about the peers to ignore.
 #[derive(Debug)]
@@ -38,14 +30,11 @@ pub(super) struct ControlPlane {
     /// Caches the agent's next timer.
     wake_at: Time,
     pub witness: Witness,
-    /// Nodes that have just left the ring, each with the monotonic time at which its grace period
-    /// ends.
-    lingering: BTreeMap<NodeId, Time>,
 }
 
 impl ControlPlane {
     pub(super) fn new(agent: Agent, witness: Witness) -> ControlPlane {
-        ControlPlane { wake_at: agent.wake_at(), agent, witness, lingering: BTreeMap::new() }
+        ControlPlane { wake_at: agent.wake_at(), agent, witness }
     }
 
     pub(super) fn agent(&self) -> &Agent {
@@ -158,7 +147,6 @@ impl ControlPlane {
     pub(super) fn on_adopted(&mut self, now: &Now, local: &mut Local, handoff: &mut HintedHandoff) {
         local.emit(NodeEvent::Adopted);
         let topology = local.replica.topology();
-        self.note_leavers(now, &topology);
         self.with_agent(now, local, handoff, |agent, now, random, out| {
             agent.on_adopted(now, &topology, random, out)
         });
@@ -179,35 +167,24 @@ impl ControlPlane {
         envelope.from != me && self.witness.disproves(envelope.from, envelope.run, claim)
     }
 
-    /// Returns `true` if `node` was removed and its grace period is over.
-    pub(super) fn shuns(&self, now: &Now, me: NodeId, node: NodeId) -> bool {
-        self.agent.adopted().has_removed(node)
-            && node != me
-            && self.lingering.get(&node).is_none_or(|until| now.monotonic >= *until)
-    }
-
-    /// Starts the grace period of the nodes that `next` removes. Must run before the agent adopts
-    /// `next`.
-    fn note_leavers(&mut self, now: &Now, next: &Topology) {
-        let last = self.agent.adopted();
-        if next.epoch() <= last.epoch() {
-            return;
+    /// Returns `true` if the message is from a removed node, and could come from a second cluster.
+    #[inline]
+    pub(super) fn shuns(&self, me: NodeId, envelope: &Envelope) -> bool {
+        let from = envelope.from;
+        let topology = self.agent.adopted();
+        // The last voter keeps its vote after its removal, until a member can replace it.
+        if !topology.has_removed(from) || from == me || topology.record().voters.contains(&from) {
+            return false;
         }
 
-        self.lingering.retain(|_, until| now.monotonic < *until);
-
-        // A join may have begun and aborted while this node was down. That joiner is in neither
-        // topology, but has clients too. Ids are assigned in order, so its id lies between the two
-        // `next_node`s. A node that knew no ring yet has missed nothing.
-        let end = next.record().next_node;
-        let start = if last.nodes().is_empty() { end } else { last.record().next_node };
-        let missed_joiners = (start.0..end.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
-
-        let members = last.nodes().into_iter().map(|member| member.id);
-        for node in members.chain(missed_joiners) {
-            if next.has_removed(node) {
-                self.lingering.insert(node, now.monotonic + MAX_LINGER);
-            }
+        match &envelope.body {
+            // A second cluster would have the sender as a member.
+            Body::Request(Request::Fence { topology }) => !topology.has_removed(from),
+            // The replica serves a client's request or a hint only in its own epoch.
+            Body::Request(_) => matches!(envelope.request_id, RequestId::Change { .. }),
+            // This node has asked while the sender was a member.
+            Body::Answer(_) => false,
+            Body::Agent(_) | Body::RolledBack { .. } => true,
         }
     }
 }

@@ -25,7 +25,7 @@ use self::operations::PendingOperations;
 pub use self::operations::QueuedRequest;
 
 use kvsim_core::error::outcome::NodeFacts;
-use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutput, Now, RestoreWait};
+use kvsim_core::node::{Node, NodeEvent, NodeOutput, Now, RestoreWait};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, OperationId, RequestId};
 use kvsim_core::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
@@ -465,6 +465,8 @@ const MAX_INPUTS_PER_COMMIT: usize = 1_024;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a removed node keeps listening, unless it leads its own removal.
 const LINGER: Duration = Duration::from_secs(2);
+/// How long a removed node may take to finish the removal that it leads.
+const MAX_LINGER: Duration = Duration::from_secs(15);
 /// The interval at which queued RPCs are tried again.
 const RPC_RETRY: Duration = Duration::from_millis(20);
 /// The longest sleep of the loop.

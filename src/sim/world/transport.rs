@@ -275,7 +275,7 @@ impl World {
     ) {
         let id = envelope.to;
         let Some(process) = self.hosts.process(id) else { return };
-        let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);
+        let is_trusted = !process.node.ignores(&envelope);
         if let Some(version) = envelope.body.version() {
             self.newest = self.newest.max(version);
         }

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::protocol::agent::AgentMessage;
+use crate::protocol::election::ElectionMessage;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::Refusal;
 use crate::ring::topology::TopologyRecord;
@@ -113,43 +114,74 @@ fn removed_node_cannot_replace_the_topology() {
     let mut net = Net::new(3, 1);
     let leader = net.leader();
     let removed = leader % 3 + 1;
+    let old_ring = net.node(leader).replica().topology();
     net.kill(removed);
     net.advance(DETECTION);
     let now = net.now();
     net.node(leader).administer(&now, &remove(&[&format!("node{removed}")], true)).unwrap();
     net.advance(Duration::SECOND);
-    let (now, fetch) =
-        (net.now(), message(removed, leader, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
-    assert!(!net.node(leader).ignores(&now, &fetch), "it may still have clients");
-    net.advance(MAX_LINGER);
 
-    let (now, own) = (net.now(), net.node(leader).replica().topology());
-    let topology = Arc::new(Topology::new(own.next_record()));
+    let (now, epoch) = (net.now(), net.node(leader).replica().topology_epoch());
+    let record = TopologyRecord { epoch: epoch.next(), ..old_ring.record().clone() };
+    let topology = Arc::new(Topology::new(record));
     let fence = Body::Request(Request::Fence { topology: Arc::clone(&topology) });
     for body in [fence, Body::Agent(AgentMessage::Topology(topology))] {
         net.node(leader).receive(&now, message(removed, leader, RequestId::Agent, body));
-        assert_eq!(net.node(leader).replica().topology_epoch(), own.epoch());
+        assert_eq!(net.node(leader).replica().topology_epoch(), epoch);
     }
 }
 
 /// The node was down while a join began and was aborted.
 #[test]
-fn missed_joiner_may_finish_its_requests() {
+fn removed_node_may_only_serve_its_clients() {
     let mut net = Net::new(3, 1);
     let leader = net.leader();
     let node = leader % 3 + 1;
     let (now, mut record) = (net.now(), net.node(node).replica().topology().next_record());
     let joiner = record.next_node.0;
     record.next_node = NodeId(joiner + 1);
-    let after_abort = Body::Agent(AgentMessage::Topology(Arc::new(Topology::new(record))));
+    let topology = Arc::new(Topology::new(record));
+    let after_abort = Body::Agent(AgentMessage::Topology(Arc::clone(&topology)));
     net.node(node).receive(&now, message(leader, node, RequestId::Agent, after_abort));
     assert!(net.node(node).agent().adopted().has_removed(NodeId(joiner)));
 
-    let fetch = message(joiner, node, RequestId::Agent, Body::Agent(AgentMessage::Fetch));
-    assert!(!net.node(node).ignores(&now, &fetch));
-    net.advance(MAX_LINGER);
-    let now = net.now();
-    assert!(net.node(node).ignores(&now, &fetch));
+    let (run, epoch, (key, _)) = (RunId(0), topology.epoch(), net.apple());
+    let mut ignores =
+        |id, request| net.node(node).ignores(&message(joiner, node, id, Body::Request(request)));
+    let task = RequestId::Task {
+        run,
+        task: TaskId(0),
+        operation: OperationId(0),
+        attempt: 0,
+        sent: Time(0),
+    };
+    assert!(!ignores(task, Request::Version { epoch, key }));
+    // A coordinator brings a replica that is behind up to date.
+    assert!(!ignores(
+        task,
+        Request::Fence { topology: Arc::new(Topology::new(topology.next_record())) }
+    ));
+
+    let change = ChangeId { term: 9, number: 0 };
+    let of_leader = RequestId::Change { run, change, id: 0, receiver: None };
+    assert!(ignores(of_leader, Request::Discard { epoch, ranges: [TokenRange::ALL].into() }));
+}
+
+#[test]
+fn removed_voter_is_heard_until_it_is_replaced() {
+    let mut net = Net::new(3, 1);
+    let mut is_ignored_with_voters = |voters: &[u32]| {
+        let (now, mut record) = (net.now(), net.node(2).replica().topology().next_record());
+        record.members.retain(|member| member.id != NodeId(1));
+        record.voters = voters.iter().copied().map(NodeId).collect();
+        net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
+
+        let heartbeat = ElectionMessage::Heartbeat { term: 1, committed: None };
+        let body = Body::Agent(AgentMessage::Election(heartbeat));
+        net.node(2).ignores(&message(1, 2, RequestId::Agent, body))
+    };
+    assert!(!is_ignored_with_voters(&[1]));
+    assert!(is_ignored_with_voters(&[2]));
 }
 
 #[test]
