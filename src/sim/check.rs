@@ -34,6 +34,7 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Epoch, Key, NodeId, Time, Version, Violation};
 
 use self::ack_history::{AckHistory, MAX_FINDINGS};
+use self::losses::RevivingPut;
 use self::observe::ProcessNotes;
 use self::rules::values::ValueChecker;
 use crate::api::CheckReport;
@@ -51,6 +52,7 @@ pub(crate) struct Checkers {
     /// The nodes that a forced removal has taken out of the ring, until [`Checkers::write_off`]
     /// records their data as lost.
     removed_by_force: Vec<NodeId>,
+    reviving_puts: Vec<RevivingPut>,
     /// The acknowledged and indeterminate writes.
     pub acks: AckHistory,
     /// The last topology whose ring was checked, and the result.

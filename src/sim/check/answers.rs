@@ -104,6 +104,7 @@ impl Checkers {
     pub(super) fn on_applied(&mut self, world: &World, answer: &ClientAnswer) {
         if let Some(entry) = &answer.written {
             self.acks.acknowledged(&answer.key, acked_write(world, answer, entry));
+            self.count_if_lost_already(world, &answer.key, entry.version);
         }
     }
 
@@ -224,6 +225,7 @@ impl Checkers {
                 let write = acked_write(world, answer, entry);
                 let has_right_clocks = self.versions_right_since(world) <= start.at;
                 let is_hidden = self.acks.on_stored(key, write, *start, *newer, now);
+                self.count_if_lost_already(world, key, entry.version);
                 if has_right_clocks && is_hidden {
                     let subject =
                         format!("acknowledges version {} of {}", entry.version, shown(key));

@@ -5,10 +5,11 @@
 //! |---|---|
 //! | a node loses power, or its disk is rolled back | a snapshot of its versions is saved |
 //! | that node restarts | the versions that it lacks since the snapshot are recorded as lost |
-//! | a ring change ends | the nodes that drop a key are no longer expected to have it |
+//! | a ring change ends or aborts | the nodes that drop a key are no longer expected to have it |
 //! | nodes are removed by force | the writes that only they had are no longer expected |
 //!
-//! An acknowledged write whose last copy is gone is counted as a lost write.
+//! An acknowledged write whose last copy is gone is counted as a lost write, until a replica
+//! confirms it again.
 //!
 //! A disk can also take a node's *incarnation* with it, the number that orders the gossip about
 //! that node. Other nodes may still remember the number, so it is saved for the membership check.
@@ -19,6 +20,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::ring::RangeMove;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::store::Lookup;
@@ -32,7 +34,40 @@ use super::truth::knows_deleted;
 use crate::world::World;
 use crate::world::observation::Crash;
 
+/// A put of a lost write that a replica has received, and not answered yet.
+#[derive(Debug)]
+pub(super) struct RevivingPut {
+    pub replica: NodeId,
+    /// Its sender, and the id of the request.
+    request: (NodeId, RequestId),
+    key: Key,
+    version: Version,
+}
+
 impl Checkers {
+    /// Notes a put or a hint that a replica is about to serve, if its write counts as lost.
+    pub(super) fn on_put(&mut self, envelope: &Envelope, key: &Key, version: Version) {
+        if self.acks.anomalies.is_destroyed(key, version) {
+            let request = (envelope.from, envelope.request_id);
+            let put = RevivingPut { replica: envelope.to, request, key: key.clone(), version };
+            self.reviving_puts.push(put);
+        }
+    }
+
+    /// Takes a write off the lost ones if this message confirms it. A replica may also refuse such
+    /// a put, because its epoch is over or a floor has passed it.
+    pub(super) fn on_reply_to_put(&mut self, envelope: &Envelope) {
+        let Body::Answer(reply) = &envelope.body else { return };
+        let is_answered = |put: &mut RevivingPut| {
+            put.replica == envelope.from && put.request == (envelope.to, envelope.request_id)
+        };
+        for put in self.reviving_puts.extract_if(.., is_answered) {
+            if reply.is_ok() {
+                self.acks.anomalies.on_revived(&put.key, put.version);
+            }
+        }
+    }
+
     /// Saves a snapshot of a node's versions, unless the crash leaves its files as they are.
     pub(super) fn before_crash(&mut self, world: &World, node: NodeId, crash: Crash) {
         if crash != Crash::Kill {
@@ -57,29 +92,40 @@ impl Checkers {
             self.acks.on_power_loss(key, loss);
         }
 
-        // Check whether the acknowledged writes that have lost a copy have any left.
+        self.count_lost_writes(world, self.keys_with_losses(), |_, _| false, Destruction::Disk);
+    }
+
+    /// Counts a write that has just been acknowledged, if its replicas have lost it while their
+    /// confirmations were on the way.
+    pub(super) fn count_if_lost_already(&mut self, world: &World, key: &Key, version: Version) {
+        if self.acks.losses(key, version).next().is_some() {
+            self.count_lost_writes(world, vec![key.clone()], |_, _| false, Destruction::Disk);
+        }
+    }
+
+    /// Returns the keys whose newest acknowledged write has lost a copy to a disk.
+    fn keys_with_losses(&self) -> Vec<Key> {
         let mut keys = Vec::new();
         for (key, write) in self.acks.acked() {
             if self.acks.losses(key, write.version).next().is_some() {
                 keys.push(key.clone());
             }
         }
-        self.count_lost_writes(world, keys, &[], Destruction::Disk);
+        keys
     }
 
-    /// Counts the acknowledged writes of `keys` as lost if they are on no node, or only on
-    /// `leaving` nodes.
+    /// Counts the acknowledged writes of `keys` as lost if they are on no node, or only on nodes
+    /// that are about to drop them.
     fn count_lost_writes(
         &mut self,
         world: &World,
         keys: Vec<Key>,
-        leaving: &[NodeId],
+        drops: impl Fn(NodeId, &Key) -> bool,
         cause: Destruction,
     ) {
         // A node is unreadable if it is down, or its WAL has failed.
-        let staying_nodes = world.hosts.ids().filter(|node| !leaving.contains(node));
         let (readable_nodes, unreadable_nodes): (Vec<NodeId>, Vec<NodeId>) =
-            staying_nodes.partition(|node| world.hosts.is_readable(**node));
+            world.hosts.ids().partition(|node| world.hosts.is_readable(**node));
         let now = world.latest_clock();
 
         // Find the keys whose newest acknowledged write is on no readable node. Map each to the
@@ -87,13 +133,13 @@ impl Checkers {
         let mut missing_writes = BTreeMap::new();
         for key in keys {
             let Some(write) = self.acks.newest(&key) else { continue };
-            let newest_copy =
-                readable_nodes.iter().filter_map(|node| world.hosts.version_at(*node, &key)).max();
+            let keepers = || readable_nodes.iter().copied().filter(|node| !drops(*node, &key));
+            let newest_copy = keepers().filter_map(|node| world.hosts.version_at(node, &key)).max();
             let is_missing = newest_copy.is_none_or(|version| version < write.version);
 
             // A delete or an expired value is not lost if a node has purged its tombstone.
-            let has_purged = |node: &NodeId| knows_deleted(world, *node, &key, write.version);
-            let is_purged = write.is_gone(now) && readable_nodes.iter().any(has_purged);
+            let has_purged = |node| knows_deleted(world, node, &key, write.version);
+            let is_purged = write.is_gone(now) && keepers().any(has_purged);
             if is_missing && !is_purged {
                 missing_writes.insert(key, newest_copy);
             }
@@ -106,7 +152,9 @@ impl Checkers {
         }
         for node in unreadable_nodes {
             for (key, version) in self.versions_while_down(world, node) {
-                if let Some(newest_copy) = missing_writes.get_mut(&key) {
+                if let Some(newest_copy) = missing_writes.get_mut(&key)
+                    && !drops(node, &key)
+                {
                     *newest_copy = (*newest_copy).max(Some(version));
                 }
             }
@@ -182,10 +230,14 @@ impl Checkers {
             });
         } else {
             // The change was aborted, so the nodes that were to become owners drop theirs.
-            self.acks.on_aborted(|key| {
+            let gainers = |key: &Key| {
                 let RangeMove { old, new, .. } = move_of(before, key)?;
                 Some(new.without(old))
-            });
+            };
+            // Those may be the last copies of writes that the old owners have lost.
+            let drops = |node, key: &Key| gainers(key).is_some_and(|nodes| nodes.contains(node));
+            self.count_lost_writes(world, self.keys_with_losses(), drops, Destruction::Disk);
+            self.acks.on_aborted(gainers);
         }
     }
 
@@ -213,7 +265,8 @@ impl Checkers {
             .acked()
             .filter(|(key, write)| remaining.get(key).is_none_or(|newest| *newest < write.version));
         let keys = missing_writes.map(|(key, _)| key.clone()).collect();
-        self.count_lost_writes(world, keys, nodes, Destruction::ForcedRemoval);
+        let is_leaving = |node, _: &Key| nodes.contains(&node);
+        self.count_lost_writes(world, keys, is_leaving, Destruction::ForcedRemoval);
 
         // Remove the lost writes from the ack history.
         let mut lost_keys = Vec::new();

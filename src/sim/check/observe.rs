@@ -47,6 +47,9 @@ impl Checkers {
                 {
                     self.reader = None;
                 }
+                if !self.reviving_puts.is_empty() {
+                    self.on_reply_to_put(envelope);
+                }
             }
             // A duplicated put may take effect even if its client is told that it failed.
             Observation::Duplicated(envelope) => {
@@ -85,7 +88,10 @@ impl Checkers {
                 self.processes.insert(node, ProcessNotes::default());
             }
             Observation::ProcessEnding(node) => self.before_process_end(world, node),
-            Observation::ProcessEnded { node, .. } => _ = self.processes.remove(&node),
+            Observation::ProcessEnded { node, .. } => {
+                self.processes.remove(&node);
+                self.reviving_puts.retain(|put| put.replica != node);
+            }
             Observation::Restarted { node, is_unaware, .. } => {
                 self.account_for_losses(world, node, is_unaware)
             }
@@ -145,7 +151,7 @@ impl Checkers {
             Body::Request(Request::Put { key, entry, origin, .. })
                 if *origin != Origin::ReadRepair =>
             {
-                self.acks.anomalies.on_put(key, entry.version);
+                self.on_put(envelope, key, entry.version);
                 self.last_puts.on_put(key, world.now)
             }
             // A prepare writes too: to the hidden key that holds the key's Paxos ballot.

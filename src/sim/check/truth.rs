@@ -27,6 +27,14 @@ pub(crate) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
         // A node that is out of the ring keeps running while there is no leader to end its change.
         // It gets no gossip, so its view may be outdated.
         && !is_removed(&world.topology, observer)
+        && !has_heard_of_its_removal(world, node)
+}
+
+/// Returns true if `node` is out of the ring and knows it, so that it no longer gossips. An
+/// observer that has missed the removal rightly takes it for dead.
+pub(crate) fn has_heard_of_its_removal(world: &World, node: NodeId) -> bool {
+    is_removed(&world.topology, node)
+        && world.hosts.agent(node).is_some_and(|agent| agent.membership().is_removed(node))
 }
 
 /// Returns true if a node has been up for the time `bound`, and no fault impairs it now.
@@ -132,10 +140,10 @@ pub fn is_removed(topology: &Topology, node: NodeId) -> bool {
     node < topology.record().next_node && topology.name(node).is_none()
 }
 
-/// Returns true if `node` is up, is not recovering, and knows that `version` of `key` was deleted.
+/// Returns true if `node` is up, and knows that `version` of `key` was deleted.
 pub(super) fn knows_deleted(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
-    let Some(replica) = world.hosts.sound_replica(node) else { return false };
-    replica.knows_deleted(key, version).is_some()
+    let Some(process) = world.hosts.process(node) else { return false };
+    process.replica().knows_deleted(key, version).is_some()
 }
 
 /// Returns what a node's agent believes about each member, ordered by member.

@@ -151,6 +151,11 @@ impl<'a> WorldView<'a> {
         truth::is_gone(self.world, observer, node)
     }
 
+    /// Returns true if `node` is out of the ring and knows it, so that it no longer gossips.
+    pub fn has_heard_of_its_removal(&self, node: NodeId) -> bool {
+        truth::has_heard_of_its_removal(self.world, node)
+    }
+
     /// Returns the voters if they must have a leader by now (ELECT-3), or else an empty slice.
     pub fn electing(&self) -> &'a [NodeId] {
         truth::electing(self.world)

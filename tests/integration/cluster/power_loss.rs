@@ -1,18 +1,23 @@
 //! Power loss: unsynced data is lost, and a node serves no reads until it is restored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Duration};
-use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState};
-use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
+use kvsim_core::types::{CacheMode, Duration, Key, NodeId};
+use kvsim_sim::api::{
+    AdminCommand, DiskCorruption, FaultInjection, HealScope, MessageKind, NodeState,
+};
+use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint, Trap, TrapEffect, TrapEvent};
 
 use super::workload::{TestClients, assert_sound};
-use super::{add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, small};
+use super::{
+    add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, running, small, via,
+};
 
 const PLAIN: RequestOptions =
     RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
@@ -507,4 +512,70 @@ fn forced_removal_reports_lost_delete() {
     cluster.kill("node1").unwrap();
     ["node2", "node3"].iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     assert_eq!(cluster.force_remove_node("node1").unwrap().lost, [b"a"]);
+}
+
+/// The hint of a lost write arrives only after a repair has raised a floor above it.
+#[test]
+fn refused_hint_does_not_bring_a_lost_write_back() {
+    let is_refused = |seed| {
+        let mut cluster =
+            running(4, ClusterConfig { replicas: 2, sync: SyncPolicy::Never, ..small(seed) });
+        let topology = Arc::clone(cluster.world_view().topology);
+        let is_on_last_two = |key: &String| {
+            let token = Key::new(key).unwrap().token();
+            [3, 4].into_iter().all(|node| topology.is_replica(NodeId(node), token))
+        };
+        let mut keys = (0..).map(|number| format!("key{number}")).filter(is_on_last_two);
+        let [key, deleted] = [(); 2].map(|()| keys.next().unwrap());
+
+        // node2 keeps the hint for node4. The leader, node1, reaches both.
+        cluster.partition(&[vec!["node2"], vec!["node4"]]).unwrap();
+        cluster.put(&key, "value", &via("node2", Level::One)).unwrap();
+        cluster.power_loss("node3").unwrap();
+        // A power loss may spare a record that was not synced.
+        let lost = cluster.restart("node3").unwrap().lost_writes;
+
+        cluster.delete(deleted, &via("node1", Level::All)).unwrap();
+        cluster.advance(Duration::from_millis(100));
+        cluster.repair().unwrap();
+        cluster.heal(HealScope::Network);
+        cluster.advance(Duration::from_secs(5));
+
+        let is_gone = cluster.get(key, &at(Level::All)).unwrap().value.is_none();
+        assert_eq!([lost, cluster.world_view().anomalies().lost_writes], [u64::from(is_gone); 2]);
+        is_gone
+    };
+    assert!((1..20).any(is_refused));
+}
+
+/// The confirmation is still on its way when its sender has lost the write, and has restarted.
+#[test]
+fn write_that_is_lost_before_its_acknowledgement_counts() {
+    let is_lost = |seed| {
+        let mut cluster =
+            running(2, ClusterConfig { replicas: 1, sync: SyncPolicy::Never, ..small(seed) });
+        let topology = Arc::clone(cluster.world_view().topology);
+        let is_on_node2 =
+            |key: &String| topology.is_replica(NodeId(2), Key::new(key).unwrap().token());
+        let key = (0..).map(|number| format!("key{number}")).find(is_on_node2).unwrap();
+
+        let stored = TrapEvent::Message(MessageKind::Stored);
+        let effect = TrapEffect::Delay(Duration::from_millis(10));
+        cluster
+            .rig()
+            .set_trap(Trap { node: "node2".to_owned(), event: stored, nth: 1, effect })
+            .unwrap();
+        let put = cluster.start_put(&key, "value", &via("node1", Level::One)).unwrap();
+        cluster.advance(Duration::from_millis(5));
+        cluster.power_loss("node2").unwrap();
+        cluster.start_admin(AdminCommand::Restart { name: "node2".to_owned() }).unwrap();
+        cluster.wait(put).unwrap();
+
+        cluster.advance(Duration::SECOND);
+        // A power loss may spare a record that was not synced.
+        let is_gone = cluster.get(key, &at(Level::All)).unwrap().value.is_none();
+        assert_eq!(cluster.world_view().anomalies().lost_writes, u64::from(is_gone));
+        is_gone
+    };
+    assert!((1..20).any(is_lost));
 }

@@ -192,7 +192,7 @@ fn new_owner_inherits_donor_promise() {
 }
 
 #[test]
-fn recovering_replica_does_not_infer_deletes() {
+fn rolled_back_replica_does_not_infer_deletes() {
     let (replica, key) = (owner(), Key::new("apple").unwrap());
     let raise = Request::RaiseFloor {
         epoch: Epoch(1),
@@ -205,6 +205,8 @@ fn recovering_replica_does_not_infer_deletes() {
         [Some(version_at(5)), None]
     );
     replica.mark_recovering().unwrap();
+    assert_eq!(replica.knows_deleted(&key, version_at(5)), Some(version_at(5)));
+    replica.mark_rolled_back().unwrap();
     assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
 }
 

@@ -241,10 +241,10 @@ impl Replica {
     }
 
     /// Returns a floor proving that this version of `key` was deleted, if any. Always `None` while
-    /// recovering.
+    /// the replica recovers from the loss of synced records.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
         // Check the floor first, because looking up the key is likely to miss the CPU cache.
-        if version > self.store.floor(key) || self.is_recovering() {
+        if version > self.store.floor(key) || !self.has_valid_floors() {
             return None;
         }
         let lookup = self.store.version(self.store.epoch(), key).ok()?;

@@ -306,11 +306,22 @@ impl AckHistory {
             }
 
             for version in self.lost_versions(key, &acked, survivor, now) {
-                if !self.anomalies.destroyed.contains(key, version) {
+                if !self.anomalies.is_destroyed(key, version) {
                     self.count_lost(key, version, cause);
                 }
             }
         }
+    }
+
+    /// Returns true if the newest acknowledged write of `key` is lost because only `survivor` is
+    /// left, and no report counts it.
+    pub fn has_uncounted_loss(&self, key: &Key, survivor: Option<Version>, now: Time) -> bool {
+        let Some(newest) = self.newest(key) else { return false };
+        let mut overwritten = self.anomalies.overwritten_at([key.token()].into_iter());
+        let mut acked = overwritten.remove(&key.token()).unwrap_or_default();
+        acked.insert(newest.version, newest.hash());
+        !self.lost_versions(key, &acked, survivor, now).is_empty()
+            && !self.anomalies.is_destroyed(key, newest.version)
     }
 
     /// Returns the versions among a key's acknowledged `writes` that are lost if only `survivor` is
@@ -359,10 +370,14 @@ impl AnomalyLog {
         }
     }
 
-    /// Notes that a replica receives a put of `version`, other than a read repair. A hint or a
-    /// delayed message can bring back a write that was on no disk any more, so that write is not
-    /// lost after all.
-    pub fn on_put(&mut self, key: &Key, version: Version) {
+    /// Returns true if the write of `version` is counted as destroyed.
+    pub fn is_destroyed(&self, key: &Key, version: Version) -> bool {
+        self.destroyed.contains(key, version)
+    }
+
+    /// Notes that a replica has confirmed a put of `version`. A hint or a delayed message can bring
+    /// back a write that was on no disk any more, so that write is not lost after all.
+    pub fn on_revived(&mut self, key: &Key, version: Version) {
         let write = (key.token(), version);
         self.destroyed.by_disks.remove(&write);
         self.destroyed.by_removal.remove(&write);
