@@ -318,7 +318,7 @@ impl<'a> Hints<'a> {
     }
 
     /// Says how to recover the last ring change, which only the nodes in `gone` know of. `gone` is
-    /// empty if the only node has lost the change from its WAL.
+    /// empty if no WAL has the change any more.
     fn forgotten_change(&self, gone: &[String]) -> String {
         if gone.is_empty() {
             return "exit, and open the directory again with `--recover prefix`".to_owned();

@@ -144,7 +144,7 @@ pub enum Error {
     /// already have given up on the nodes to remove**, so they must not be started again.
     RemovalBegun(Box<Error>),
     /// E204: only the nodes in `gone` know of the last join, removal or clear. `gone` is empty if
-    /// the only node has lost that change from its WAL.
+    /// every node that knew of it has lost it from its WAL.
     ChangeForgotten { gone: Vec<String> },
     /// E204: the leader has stepped down during a ring change. **The change may still take
     /// effect.**

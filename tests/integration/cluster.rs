@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod aborted_joins;
 mod basics;
 mod cache_misses;
 mod capacity;

@@ -110,7 +110,7 @@ pub(super) fn describe(error: &Error) -> String {
             format!("none of the remaining nodes ({}) could vote for a leader", list(staying))
         }
         Error::ChangeForgotten { gone } if gone.is_empty() => {
-            "the only node has lost the last ring change from its log".to_owned()
+            "no log has the last ring change any more".to_owned()
         }
         Error::ChangeForgotten { gone } => {
             format!("the last ring change is known only to {}", list(gone))

@@ -56,16 +56,8 @@ impl SeedRun<'_> {
         let world = self.cluster.world_view();
         let members = world.topology.record().survivors(&BTreeSet::new());
         let is_all_damaged = members.iter().all(|member| self.cluster.is_damaged(member.id));
-        let has_joiner = world.topology.nodes().len() > members.len();
         // The damage may have taken any value, so none is required.
         match self.cluster.rig().seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
-            // The recovery aborts the join, and so drops the values that the damage has left only
-            // on the joiner.
-            Ok(Some(found))
-                if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner =>
-            {
-                Ok(())
-            }
             Ok(found) => ensure_none(found),
             Err(Error::Storage(NothingIntact { .. } | AllWalsGone { .. })) if is_all_damaged => {
                 Ok(())

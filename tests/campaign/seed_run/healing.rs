@@ -321,6 +321,10 @@ impl SeedRun<'_> {
             }
             self.say(format!("removenode {} --force", left.join(" ")));
             match self.cluster.force_remove_nodes(&left) {
+                // Trying again cannot help, as the hint says.
+                Err(Error::ChangeForgotten { gone }) if gone.is_empty() => {
+                    return Ok(Some(Error::ChangeForgotten { gone }));
+                }
                 // The leader has to hear first from nodes that were just started.
                 Err(_) if self.cluster.now() < deadline => {
                     self.wait_until(Duration::SECOND, |_| false)?

@@ -35,6 +35,8 @@
 //! # Special cases
 //! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the
 //!   only copy of a write at level ONE. It also aborts if none of the remaining nodes can vote.
+//! - **An abort** makes the gainers drop their copies. If an old owner has lost data, those may be
+//!   the only ones, so the gainers first *hand back* what that owner lacks.
 //! - **The last node** may leave only if it holds no value, which is checked after the Retiring
 //!   fence. This is the only abort after ReadBoth. It is safe because the new ring is empty, so no
 //!   read can have relied on a new owner.
@@ -50,7 +52,7 @@
 //! - **Clearing the data** (`clear --data`) **and replacing voters** have no stages: fence, publish
 //!   one topology, and fence again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::run::{ChangePhase, ChangeRun, fence_request};
@@ -119,6 +121,9 @@ impl Rebalance {
     /// wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let stage = run.topology.stage();
+        if self.is_handing_back(run) {
+            return advance_hand_back(run);
+        }
         if run.phase == ChangePhase::Fence
             && let Some(node) = missing_at_fence(run)
         {
@@ -163,6 +168,8 @@ impl Rebalance {
         let is_receiver = run.unfinished_streams().any(|stream| stream.receiver == node);
         let is_donor = run.unfinished_streams().any(|stream| stream.donor == node);
         match (run.topology.stage(), &run.phase) {
+            // An abort waits for nobody, because it is the way out of a change that is stuck.
+            _ if self.is_handing_back(run) => run.leave_out(node),
             // The copy cannot do without a receiver or the leaving node.
             (Some(Stage::Copying), ChangePhase::Stream)
                 if is_receiver || is_required_leaver(run, node) =>
@@ -376,17 +383,54 @@ impl Rebalance {
             ..record
         });
     }
+}
 
-    /// Publishes the old ring again. A node that was to gain ranges drops them when it sees that
-    /// ring.
+/// Aborting.
+impl Rebalance {
+    /// Begins the way back to the old ring, because the change cannot do without the node `silent`.
     fn abort(&mut self, run: &mut ChangeRun, silent: NodeId) {
         self.aborted_by = Some(silent);
-        run.publish(TopologyRecord {
-            change: None,
-            dead: Vec::new(),
-            ..run.topology.next_record()
-        });
+        start_hand_back(run);
     }
+
+    /// Returns true from the decision to abort until the old ring is published.
+    fn is_handing_back(&self, run: &ChangeRun) -> bool {
+        self.aborted_by.is_some() && run.topology.stage().is_some()
+    }
+}
+
+/// Starts the next phase of an abort. Returns false if it has to wait.
+fn advance_hand_back(run: &mut ChangeRun) -> bool {
+    match run.phase {
+        // A node has restarted, and may have lost what it had received.
+        ChangePhase::Fence => start_hand_back(run),
+        ChangePhase::Stream => run.sync(BTreeMap::new()),
+        // The gainers drop their copies when they see this ring.
+        ChangePhase::Sync => {
+            let record = run.topology.next_record();
+            run.publish(TopologyRecord { change: None, dead: Vec::new(), ..record });
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// Has the gainers of each range push to the old owners that have lost data. Mostly there are none.
+fn start_hand_back(run: &mut ChangeRun) {
+    // Such an owner has become silent by refusing to be a donor, but it can receive.
+    let receivers: BTreeSet<NodeId> = run.recovering.intersection(&run.fenced).copied().collect();
+    run.silent.retain(|node| !receivers.contains(node));
+
+    let mut plan = StreamPlan::default();
+    for moved in run.topology.moves() {
+        let gainers = moved.new.without(&moved.old);
+        for &owner in moved.old.as_slice() {
+            if receivers.contains(&owner) {
+                plan.add(StreamKind::Push, gainers.as_slice(), &[owner], moved.range);
+            }
+        }
+    }
+    run.stream(plan);
 }
 
 /// Returns a silent node that the fence cannot do without.

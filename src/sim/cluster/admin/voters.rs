@@ -28,6 +28,7 @@ use kvsim_core::types::NodeId;
 use super::validate::removal_of;
 use super::wait::{WaitTimer, may_wait, poll_change};
 use crate::api::{AdminCommand, Error};
+use crate::check::disks::written_promises;
 use crate::cluster::Cluster;
 use crate::world::World;
 use crate::world::observation::{Observation, Sink};
@@ -247,6 +248,11 @@ fn choose_appointer(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<Node
         return Ok(*first_voter);
     }
 
+    // Restarting a node cannot help if the change was lost with the only logs that had it.
+    if !world.hosts.ids().any(|id| has_newest_topology(world, *id)) {
+        return Err(Error::ChangeForgotten { gone: Vec::new() });
+    }
+
     // No survivor knows the last change, so the error suggests restarting a dead node. A node that
     // was given up must not start, so name it only if there is no other.
     let given_up = world.hosts.given_up();
@@ -255,6 +261,23 @@ fn choose_appointer(world: &World, dead_nodes: &BTreeSet<NodeId>) -> Result<Node
         names.retain(|name| !given_up.contains(name));
     }
     Err(Error::ChangeForgotten { gone: names })
+}
+
+/// Returns true if node `id` has adopted or accepted the newest topology, or would find it in its
+/// WAL.
+fn has_newest_topology(world: &World, id: NodeId) -> bool {
+    let newest = world.topology.epoch();
+    if let Some(agent) = world.hosts.agent(id) {
+        let election = agent.election();
+        let accepted = election.uncommitted().map(|proposal| proposal.topology.epoch());
+        return election.committed().epoch() >= newest || accepted >= Some(newest);
+    }
+
+    let Some(store) = world.dir.after_restart(&world.hosts.name(id), world.store_options()) else {
+        return false;
+    };
+    let accepted = written_promises(&store).and_then(|promises| promises.accepted);
+    store.epoch() >= newest || accepted.is_some_and(|(_term, epoch)| epoch >= newest)
 }
 
 /// Returns the voters that a node with this `topology` would appoint without the `dead_nodes`.

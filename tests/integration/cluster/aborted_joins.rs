@@ -1,0 +1,107 @@
+//! A join aborts because an old owner has lost its data. The joiner may then have the only copies.
+
+use std::sync::Arc;
+
+use kvsim::simulator::Error;
+use kvsim::{Cluster, Level};
+use kvsim_campaign::watcher::Watch;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::{Key, NodeId};
+use kvsim_sim::api::DiskCorruption;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
+
+use super::{assert_filled, at, fill, hint_of, play_until, recovering, running, stage_on};
+
+/// The joiner has all keys, but only the lost log knew that the copy was complete.
+#[test]
+fn reopening_keeps_the_copies_of_the_joiner() {
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+    let config = ClusterConfig { nodes: 1, vnodes: 4, ..recovering(1) };
+    let open = || Cluster::open(config.clone(), Backing::Disk(Arc::clone(&disk))).unwrap();
+
+    let (mut cluster, _) = open();
+    cluster.watch(true);
+    fill(&mut cluster, 20);
+    cluster.start_add_node("node2", 1.0).unwrap();
+    play_until(&mut cluster, |world| world.topology.stage() == Some(Stage::ReadBoth));
+    assert_eq!(stage_on(&cluster.world_view(), 2), Some(Stage::Copying));
+    cluster.kill("node2").unwrap();
+    cluster.advance(cluster.config().timeout);
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    drop(cluster.without_waiting(|cluster| cluster.restart("node2")));
+
+    // Restarting node1 would teach the joiner nothing.
+    let error = cluster.force_remove_node("node1").unwrap_err();
+    assert!(matches!(error, Error::ChangeForgotten { .. }), "{error}");
+    let hint = hint_of(&mut cluster, "removenode node1 --force");
+    assert!(hint.contains("open the directory again with `--recover prefix`"), "{hint}");
+    assert_eq!(cluster.check().violations, []);
+    drop(cluster);
+
+    let (mut cluster, opened) = open();
+    let rolled_back = "the unfinished join of node2 was rolled back".to_owned();
+    assert!(opened.notes.contains(&rolled_back), "{:?}", opened.notes);
+    assert_filled(&mut cluster, 20);
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// Has node4 join three nodes with one replica, and stores a key that moves to it. The old owner of
+/// the key then loses its files and restarts. Returns that key.
+fn lose_old_owner_during_join(cluster: &mut Cluster) -> String {
+    cluster.start_add_node("node4", 1.0).unwrap();
+    play_until(cluster, |world| stage_on(world, 4) == Some(Stage::Fencing));
+
+    let world = cluster.world_view();
+    let leader = world.ready_leader().unwrap();
+    let moves_from_follower = |key: &String| {
+        let token = Key::new(key).unwrap().token();
+        world.topology.is_replica(NodeId(4), token)
+            && !world.topology.replicas(token).contains(leader)
+    };
+    let key = (0..1_000).map(|number| format!("key{number}")).find(moves_from_follower).unwrap();
+    let owner = world.topology.replicas(Key::new(&key).unwrap().token()).as_slice()[0];
+    let owner = world.hosts.name(owner);
+
+    cluster.put(&key, "value", &at(Level::Quorum)).unwrap();
+    assert!(cluster.world_view().topology.record().can_abort());
+    cluster.rig().damage_disk(&owner, DiskCorruption::Wiped).unwrap();
+    drop(cluster.without_waiting(|cluster| cluster.restart(&owner)));
+    key
+}
+
+fn with_one_replica() -> Cluster {
+    running(3, ClusterConfig { replicas: 1, ..recovering(1) })
+}
+
+fn await_abort_and_restore(cluster: &mut Cluster) {
+    play_until(cluster, |world| {
+        world.topology.stage().is_none() && (1..=3).all(|node| world.is_settled(NodeId(node)))
+    });
+    assert_eq!(cluster.world_view().ring_names(), ["node1", "node2", "node3"]);
+}
+
+#[test]
+fn joiner_hands_back_the_only_copy() {
+    let mut cluster = with_one_replica();
+    let key = lose_old_owner_during_join(&mut cluster);
+    await_abort_and_restore(&mut cluster);
+
+    let read = cluster.get(key, &at(Level::Quorum)).unwrap();
+    assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
+    assert_eq!(cluster.world_view().anomalies().lost_writes, 0);
+    assert_eq!(cluster.check().violations, []);
+}
+
+#[test]
+fn copy_that_leaves_with_dead_joiner_counts_as_lost() {
+    let mut cluster = with_one_replica();
+    let key = lose_old_owner_during_join(&mut cluster);
+    cluster.kill("node4").unwrap();
+    assert_eq!(cluster.world_view().anomalies().lost_writes, 0);
+    await_abort_and_restore(&mut cluster);
+
+    assert_eq!(cluster.get(key, &at(Level::Quorum)).unwrap().value, None);
+    assert_eq!(cluster.world_view().anomalies().lost_to_disks, 1);
+    assert_eq!(cluster.check().violations, []);
+}
