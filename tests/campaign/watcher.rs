@@ -48,9 +48,11 @@ mod votes;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hlc::is_from_future;
+use kvsim_core::ring::topology::Topology;
 use kvsim_core::types::{Epoch, Key, NodeId, Time, Version, Violation};
 use kvsim_sim::api::{CheckReport, MessageKind};
 use kvsim_sim::check::rules::membership::{MemberBelief, MembershipChecker};
@@ -198,6 +200,8 @@ struct Watcher {
     accepted: BTreeMap<NodeId, (u64, Epoch)>,
     /// The versions that the ring change under way has to copy.
     to_copy: Vec<moves::VersionToCopy>,
+    /// The topology with which each node has last started.
+    topologies_at_start: BTreeMap<NodeId, Arc<Topology>>,
     /// The last epoch seen at each node.
     epochs: BTreeMap<NodeId, Epoch>,
     /// The last view checked of each node, with the time of the check and the node's epoch then.
@@ -249,6 +253,7 @@ impl Observer for Watcher {
         report.violations.extend(
             losses.chain(totals).map(|finding| finding.with_labels(|node| world.hosts.name(node))),
         );
+        report.violations.extend(durability::check_losses_are_reported(world));
         report.checked.extend([
             ("watched", self.memberships.beliefs),
             ("watched ELECT-1", self.elections.promises),

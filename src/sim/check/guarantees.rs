@@ -29,40 +29,13 @@ impl Checkers {
         found: Option<Version>,
         has_held: HasHeld,
     ) {
-        let is_losing_quorum = self.is_quorum_being_removed(world, id, key, has_held);
+        let Checkers { values, acks, removed_by_force, .. } = self;
         let is_excused = |bound| {
-            is_losing_quorum || may_be_missed(world, &self.acks, key, bound, found.is_some())
+            is_being_removed(world, acks, removed_by_force, (key, bound), has_held)
+                || may_be_missed(world, acks, key, bound, found.is_some())
         };
-        let violation = self.values.on_found(id.0, key, node, found, is_excused);
+        let violation = values.on_found(id.0, key, node, found, is_excused);
         self.report(world, violation);
-    }
-
-    /// Returns true if a forced removal is taking a quorum of the copies of a read's bound. The ack
-    /// history cannot excuse such a read, because it learns of the loss only when the removal ends.
-    fn is_quorum_being_removed(
-        &self,
-        world: &World,
-        read: OperationId,
-        key: &Key,
-        has_held: HasHeld,
-    ) -> bool {
-        // The topology lists the nodes as dead until the removal's last commit. From then until the
-        // removal ends, they are in `removed_by_force`.
-        let dead = &world.topology.record().dead;
-        if dead.is_empty() && self.removed_by_force.is_empty() {
-            return false;
-        }
-        let Some(bound) = self.values.settled_before(read.0) else { return false };
-
-        // Count the copies that leave with their nodes, and those that power losses have taken.
-        let mut lost_copies = 0;
-        for &node in world.hosts.ids() {
-            let is_removed = dead.contains(&node) || self.removed_by_force.contains(&node);
-            if (is_removed && has_held(node, key, bound)) || self.acks.has_lost(node, key, bound) {
-                lost_copies += 1;
-            }
-        }
-        lost_copies >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
     }
 
     /// KV-10: checks that no version from the future hides an acknowledged write that began at the
@@ -108,6 +81,45 @@ impl Checkers {
         let violation = self.values.on_answered(id.0, client.coordinator, latency, timeout);
         self.report(world, violation);
     }
+}
+
+/// Returns true if a forced removal is taking a quorum of the copies of a read's `bound`, or all of
+/// them. The ack history cannot excuse such a read, because it learns of the loss only when the
+/// removal ends.
+fn is_being_removed(
+    world: &World,
+    acks: &AckHistory,
+    removed_by_force: &[NodeId],
+    (key, bound): (&Key, Version),
+    has_held: HasHeld,
+) -> bool {
+    // A node may be given up before its removal begins. The topology then lists it as dead until
+    // the last commit, and from then until the removal ends it is in `removed_by_force`.
+    let is_removed = |node| {
+        world.hosts.get(node).is_some_and(|host| host.is_given_up)
+            || world.topology.record().dead.contains(&node)
+            || removed_by_force.contains(&node)
+    };
+    if !world.hosts.ids().any(|node| is_removed(*node)) {
+        return false;
+    }
+
+    // Count the copies that leave with their nodes, and those that power losses have taken.
+    let write = acks.newest(key).filter(|write| write.version == bound);
+    let (mut lost_copies, mut kept_copies) = (0, 0);
+    for &node in world.hosts.ids() {
+        let had_copy = has_held(node, key, bound)
+            || write.is_some_and(|write| write.confirmed().contains(node));
+        if (is_removed(node) && had_copy) || acks.has_lost(node, key, bound) {
+            lost_copies += 1;
+        } else if had_copy {
+            kept_copies += 1;
+        }
+    }
+
+    // The write may have needed fewer copies, in a smaller ring that the removal has abandoned.
+    let quorum = asked(Level::Quorum, world.topology.ring().owners(key.token()));
+    lost_copies >= quorum || (lost_copies > 0 && kept_copies == 0)
 }
 
 /// Returns true if a read of `key` may miss its `bound`. `has_found_entry` is true if the read has

@@ -92,12 +92,16 @@ impl Watcher {
         let has_retried = has_timed_out && impairments.ended(&[Impairment::Degraded]) < half_time;
         let reachable_by = if has_retried { half_time } else { started };
 
+        // The coordinator has missed the removal, and so still needs a node that has fallen silent.
+        let is_believed_gone =
+            |node| answer.outcome.is_err() && world.has_heard_of_its_removal(node);
         let is_usable = |node: &&NodeId| {
             let looks_busy =
                 self.late_answers.get(&(coordinator, **node)).is_some_and(|at| *at >= started);
             let reachable_by = if looks_busy { started } else { reachable_by };
             impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
                 && impairments.willing_since(**node, answer) < started
+                && !is_believed_gone(**node)
                 && !world.was_overloaded(**node, started)
                 && !world.has_shed_late_arrival(**node, started)
         };

@@ -142,6 +142,7 @@ impl Watcher {
             .get(&node)
             .filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
         if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
+            self.probe_view(world, &view);
             let found = self.check_beliefs(world, node, &view);
             self.findings.extend(found);
             self.checked_views.insert(node, (world.now, epoch, view));

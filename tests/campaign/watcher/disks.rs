@@ -7,22 +7,23 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_core::storage::store::{Lookup, Store};
+use kvsim_core::types::{Epoch, Key, NodeId, Version};
 use kvsim_sim::check::disks::written_promises;
 use kvsim_sim::check::rules::election::VoterPromises;
 use kvsim_sim::cluster::view::WorldView;
 
-/// Returns a function that gives the version of a key on a node's disk. It reads each disk at most
-/// once.
-pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Version> {
-    let disks: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>> = RefCell::default();
+/// The version of a key on a disk, or else the floor that covers the key there.
+pub type DurableKey = Lookup<Option<Version>>;
+
+/// Returns a function that looks a key up on a node's disk. It reads each disk at most once.
+pub fn durable_keys(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<DurableKey> {
+    let stores: RefCell<BTreeMap<NodeId, Option<Store>>> = RefCell::default();
     move |node: NodeId, key: &Key| {
-        let mut disks = disks.borrow_mut();
-        let versions = disks.entry(node).or_insert_with(|| {
-            let Some((store, ..)) = world.after_power_loss(node) else { return BTreeMap::new() };
-            store.versions(&[TokenRange::ALL], None, usize::MAX).0.into_iter().collect()
-        });
-        versions.get(key).copied()
+        let mut stores = stores.borrow_mut();
+        let open = || world.after_power_loss(node).map(|(store, ..)| store);
+        let store = stores.entry(node).or_insert_with(open).as_ref()?;
+        store.version(store.epoch(), key).ok()
     }
 }
 

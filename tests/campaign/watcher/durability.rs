@@ -281,7 +281,7 @@ impl Watcher {
     }
 
     /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write
-    /// that a majority confirmed, unless another replica lost that too.
+    /// that a majority confirmed, unless another replica lost that too, or there was no other.
     pub fn on_restored(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
@@ -293,6 +293,13 @@ impl Watcher {
             let owners = world.topology.replicas(key.token());
             let keeps =
                 |other: &NodeId| *other == node || !world.may_have_lost(*other, key, write.version);
+            // The write has lost all its copies. Its epoch cannot show that the node was alone
+            // then, because a lone node that loses its log starts its epochs again.
+            if world.acks.due(key).is_none() {
+                let was_alone = write.confirmed().len() == 1 && owners.len() > 1;
+                self.hit(Probe::RestoredAfterLoss, u64::from(was_alone));
+                continue;
+            }
             if self.lacks(world, node, key, (write.version, epoch))
                 && owners.len() > 1
                 && owners.as_slice().iter().all(keeps)
@@ -351,6 +358,24 @@ impl Watcher {
             );
         }
     }
+}
+
+/// KV-1: checks that an acknowledged write which no node has any more is reported as lost. The
+/// faults may excuse a loss, but never a silent one.
+pub fn check_losses_are_reported(world: &WorldView) -> Option<Violation> {
+    // The loss of a node that is down is known only when it restarts.
+    if !world.hosts.ids().all(|node| world.hosts.is_readable(*node)) {
+        return None;
+    }
+
+    let held = world.hosts.newest_versions(&[]);
+    let now = world.latest_clock();
+    let (key, write) = world.acks.live(now).find(|(key, write)| {
+        let survivor = held.get(*key).copied();
+        survivor < Some(write.version) && world.acks.has_uncounted_loss(key, survivor, now)
+    })?;
+    let subject = format!("the loss of version {} of {}", write.version, shown(key));
+    Some(Violation::new(Invariant::Kv1, subject, "no report", "it among the lost writes"))
 }
 
 /// Describes a node that does not hold `version` of `key`.

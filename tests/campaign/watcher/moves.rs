@@ -10,7 +10,7 @@ use kvsim_core::types::{Epoch, Key, Level, NodeId, TokenRange, Version, Violatio
 use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
-use super::disks::durable_versions;
+use super::disks::{DurableKey, durable_keys};
 use super::rules::QuorumClaim;
 use super::values::{claim, replica_at_epoch};
 
@@ -72,10 +72,11 @@ impl Watcher {
         if process.replica().topology().epoch() != *epoch {
             return;
         }
-        let on_disk = durable_versions(world);
+        let on_disk = durable_keys(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy =
                 QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
+            self.probe_drop(world, &key, version);
             let found = self.check_dropped(world, copy, |node| on_disk(node, &key));
             self.findings.extend(found);
         }
@@ -121,7 +122,7 @@ impl Watcher {
         epoch: Epoch,
         to_copy: Vec<VersionToCopy>,
     ) -> Vec<Violation> {
-        let on_disk = durable_versions(world);
+        let on_disk = durable_keys(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
             let Some(write) = world.acks.newest(&key) else { continue };
@@ -135,7 +136,7 @@ impl Watcher {
                 has_version(world, node, &key, version)
                     || (world.hosts.sound_replica(node).is_none()
                         && (had(node) || world.may_have_lost(node, &key, version)))
-                    || (world.hosts.is_down(node) && on_disk(node, &key) >= Some(version))
+                    || (world.hosts.is_down(node) && is_stored(on_disk(node, &key), version))
             };
 
             // A version that was never committed ends with its process. KV-2 checks what a restart
@@ -150,13 +151,13 @@ impl Watcher {
         findings
     }
 
-    /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on
-    /// a node's disk.
+    /// MOVE-3: checks a copy that is about to be dropped. `on_disk` looks its key up on a node's
+    /// disk.
     pub(super) fn check_dropped(
         &mut self,
         world: &WorldView,
         copy: QuorumClaim,
-        on_disk: impl Fn(NodeId) -> Option<Version>,
+        on_disk: impl Fn(NodeId) -> Option<DurableKey>,
     ) -> Option<Violation> {
         // A node that was paused may drop its copies only after a clear has deleted those of the
         // owners.
@@ -167,7 +168,7 @@ impl Watcher {
         let key = copy.key;
         let write = world.acks.newest(key);
         let was_durable = |node, version| {
-            world.may_have_lost(node, key, version) || on_disk(node) >= Some(version)
+            world.may_have_lost(node, key, version) || is_stored(on_disk(node), version)
         };
         if !self.moves.is_abort(copy.epoch) {
             // A write that timed out takes effect like any other, so its TTL or its delete counts
@@ -190,14 +191,10 @@ impl Watcher {
             };
             // Owners end a TTL at different times, so some may have purged the value before this
             // node has. And damage can bring an old copy back to a former owner, long after the
-            // owners have purged its tombstone.
-            let has_purged = |node| {
-                is_gone
-                    && world
-                        .hosts
-                        .sound_replica(node)
-                        .is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
-            };
+            // owners have purged its tombstone. The floor on an owner's disk counts, like a version
+            // there, also while that owner is down or recovers from a power loss.
+            let has_purged =
+                |node| is_gone && on_disk(node).is_some_and(|key| key.floor >= copy.version);
             let has_it = |node| {
                 (has_confirmed(node) && holds(node))
                     || was_durable(node, copy.version)
@@ -222,6 +219,11 @@ impl Watcher {
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }
+}
+
+/// Returns true if a disk has this version of a key, or a newer one.
+fn is_stored(on_disk: Option<DurableKey>, version: Version) -> bool {
+    on_disk.is_some_and(|key| key.found >= Some(version))
 }
 
 /// Returns true if the table of a running node has this version of `key` or a newer one, even if

@@ -199,6 +199,7 @@ impl Watcher {
 
     fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope, is_damaged: bool) {
         self.on_trusted(world, envelope);
+        self.probe_message(world, envelope);
         let node = envelope.to;
         match &envelope.body {
             Body::Request(request) => {
@@ -308,6 +309,7 @@ impl Watcher {
 
     fn on_process_started(&mut self, world: &WorldView, node: NodeId, newest: Version) {
         self.check_recovered_state(world, node);
+        self.topologies_at_start.extend(world.hosts.topology_at(node).map(|it| (node, it)));
         // The node's clock follows no version from the future.
         let is_followed = !is_from_future(newest, world.now_at(node));
         self.versions.on_started(node, if is_followed { newest } else { Version::ZERO });

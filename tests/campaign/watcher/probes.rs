@@ -9,11 +9,15 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::node::ClientAnswer;
-use kvsim_core::protocol::message::Refusal;
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::election::ElectionMessage::PreVoteAnswer;
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Request};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::{ErrorCode, Key, Level, NodeId, Version, named_enum};
 use kvsim_sim::api::HintOutcome;
+use kvsim_sim::check::rules::membership::MemberBelief;
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
 use kvsim_sim::world::disk_faults::DiskFailure;
@@ -65,6 +69,19 @@ named_enum! {
         RollbackNoticed = "rolled-back log noticed",
         /// A node got a message from the leader of an earlier term.
         StaleLeader = "stale leader refused",
+        /// A node got a pre-vote for its next term that was granted in an earlier one.
+        OutdatedPreVote = "pre-vote of an earlier term refused",
+        /// A member got a client's request from a node that had left before the member's start.
+        RemovedBeforeRestart = "removed coordinator served after a restart",
+        /// A node believed another dead that runs, but has heard of its own removal. It counts once
+        /// per run.
+        RemovalMissed = "removed node believed dead",
+        /// A former owner dropped a copy that a recovering owner had purged.
+        PurgedByRecoveringOwner = "copy dropped that a recovering owner had purged",
+        /// An aborting change sent entries back to an old owner that had lost them.
+        HandedBack = "copies handed back",
+        /// A node was restored from other replicas, and lacks a write that it had lost alone.
+        RestoredAfterLoss = "node restored after the loss of an only copy",
         /// A suspected node proved to be up.
         SuspicionRefuted = "suspicion refuted",
         /// A log became read-only.
@@ -185,6 +202,56 @@ impl Watcher {
     pub fn probe_refusal(&mut self, refusal: &Refusal) {
         self.hit(Probe::BelowFloor, u64::from(matches!(refusal, Refusal::BelowFloor { .. })));
         self.hit(Probe::KeptOutOfReads, u64::from(matches!(refusal, Refusal::Recovering)));
+    }
+
+    /// Counts the situation in which a node gets a message that it trusts.
+    pub fn probe_message(&mut self, world: &WorldView, envelope: &Envelope) {
+        let Envelope { from, to, request_id, .. } = *envelope;
+        match &envelope.body {
+            Body::Agent(AgentMessage::Election(PreVoteAnswer {
+                term,
+                prospective,
+                granted: true,
+            })) => {
+                let own_term = world.hosts.term_of(to);
+                let is_outdated = *term < own_term && *prospective == own_term + 1;
+                self.hit(Probe::OutdatedPreVote, u64::from(is_outdated));
+            }
+            Body::Request(Request::Absorb { epoch, entries, .. }) => {
+                let Some((key, _)) = entries.first() else { return };
+                let sets: Vec<_> = self.moves.write_sets(*epoch, key.token()).collect();
+                let [old, new] = &sets[..] else { return };
+                // Without a gainer, or in a forced removal, old owners also send to each other.
+                let is_from_gainer =
+                    !new.without(old).is_empty() && world.topology.record().dead.is_empty();
+                self.hit(Probe::HandedBack, u64::from(is_from_gainer && old.contains(to)));
+            }
+            Body::Request(_) if matches!(request_id, RequestId::Task { .. }) => {
+                let at_start = self.topologies_at_start.get(&to);
+                let has_left = at_start.is_some_and(|topology| topology.has_removed(from));
+                self.hit(Probe::RemovedBeforeRestart, u64::from(has_left));
+            }
+            _ => {}
+        }
+    }
+
+    /// Counts the running nodes that are dead in a `view`, and know that they were removed.
+    pub fn probe_view(&mut self, world: &WorldView, view: &[MemberBelief]) {
+        for &MemberBelief { node, .. } in view.iter().filter(|belief| belief.is_dead) {
+            if world.has_heard_of_its_removal(node) {
+                self.probes.insert(Probe::RemovalMissed, 1);
+            }
+        }
+    }
+
+    /// Counts the situation in which a former owner drops this version of `key`.
+    pub fn probe_drop(&mut self, world: &WorldView, key: &Key, version: Version) {
+        let owners = world.topology.replicas(key.token()).as_slice().iter();
+        let mut replicas = owners.filter_map(|node| Some(world.hosts.process(*node)?.replica()));
+        let has_purged = replicas.any(|replica| {
+            replica.is_recovering() && replica.knows_deleted(key, version).is_some()
+        });
+        self.hit(Probe::PurgedByRecoveringOwner, u64::from(has_purged));
     }
 
     /// Counts a commit that did not reach the disk.

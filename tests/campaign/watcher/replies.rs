@@ -154,7 +154,10 @@ impl Serving {
         let Some((key, version)) = &self.put else { return false };
         let Some(process) = world.hosts.process(self.node) else { return false };
         let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
-        let cleared = process.replica().topology().record().cleared_before;
+        // A crash may have kept the discard of a committed clear, and taken its topology.
+        let discarded =
+            process.replica().store().floor(key).min(world.topology.record().cleared_before);
+        let cleared = process.replica().topology().record().cleared_before.max(discarded);
         let own =
             pieces.iter().map(|piece| piece.floor.max(piece.promised)).fold(cleared, Version::max);
         *version <= own.min(named)

@@ -255,7 +255,9 @@ fn drop_of_ballot_requires_covering_floors() {
         let mut watcher = Watcher::default();
         watcher.moves.insert(cluster.world_view().topology.record());
         let copy = QuorumClaim { node: NodeId(9), key, version, epoch, level: Level::Quorum };
-        watcher.check_dropped(&cluster.world_view(), copy, |_| None).is_some()
+        let world = cluster.world_view();
+        let on_disk = disks::durable_keys(&world);
+        watcher.check_dropped(&world, copy, |node| on_disk(node, key)).is_some()
     };
     assert!(is_reported(&key.ballot()), "the owners lack it");
 
@@ -269,6 +271,11 @@ fn drop_of_ballot_requires_covering_floors() {
             .unwrap();
     }
 
+    assert!(is_reported(&key.ballot()), "a power loss could take the floors");
+
+    for (_, process) in cluster.world_view().hosts.processes() {
+        process.replica().commit(Durability::Synced).unwrap();
+    }
     assert!(!is_reported(&key.ballot()), "the owners have purged it");
     assert!(is_reported(&key), "a floor excuses no value that nobody has deleted");
 }

@@ -10,55 +10,14 @@ use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Duration, Key, NodeId, Version};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, MessageKind};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
-use super::at;
+use super::{at, fill, play_until, recovering, run_line, running, running_with, stage_on, via};
 
 const KEY: &[u8] = b"key";
 
-/// Returns a watched cluster of node1 to nodeN that has a leader.
-fn running(nodes: usize, config: ClusterConfig) -> Cluster {
-    running_with(nodes, config, TestOptions::default())
-}
-
-fn running_with(nodes: usize, config: ClusterConfig, test_options: TestOptions) -> Cluster {
-    let config = ClusterConfig { nodes, vnodes: 4, ..config };
-    let (mut cluster, _) =
-        Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
-    cluster.watch(true);
-    play_until(&mut cluster, |world| world.ready_leader().is_some());
-    cluster
-}
-
-fn recovering(seed: u64) -> ClusterConfig {
-    ClusterConfig {
-        seed,
-        recover_prefix: true,
-        sync: SyncPolicy::Always,
-        ..ClusterConfig::default()
-    }
-}
-
-/// Plays events up to the first after which the condition holds.
-#[track_caller]
-fn play_until(cluster: &mut Cluster, holds: impl Fn(&WorldView) -> bool) {
-    let deadline = cluster.now() + Duration::from_secs(20);
-    while !holds(&cluster.world_view()) {
-        assert!(cluster.step(), "the situation does not arise");
-        assert!(cluster.now() < deadline, "the situation does not arise");
-    }
-}
-
-fn via(node: &str, level: Level) -> RequestOptions {
-    RequestOptions { via: Some(node.to_owned()), ..at(level) }
-}
-
 fn version_on(world: &WorldView, node: u32) -> Option<Version> {
     world.hosts.version_at(NodeId(node), &Key::new(KEY).unwrap())
-}
-
-fn stage_on(world: &WorldView, node: u32) -> Option<Stage> {
-    world.hosts.topology_at(NodeId(node))?.stage()
 }
 
 fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Duration) {
@@ -348,4 +307,201 @@ fn bit_rot_spares_last_accepted_topology() {
             "seed {seed}"
         );
     }
+}
+
+/// MOVE-3: damage takes back the discard of a former owner, after the owners have purged the key's
+/// ballot. It drops the ballot again while the owners recover from a power loss, which has left
+/// their floors as they were.
+#[test]
+fn purged_ballot_may_be_dropped_while_owners_recover() {
+    let ballot = Key::new(KEY).unwrap().ballot();
+    let has_ballot =
+        |world: &WorldView, node| world.hosts.version_at(NodeId(node), &ballot).is_some();
+    let owners = ["node2", "node3", "node4"];
+
+    let is_dropped_during_recovery = |seed| {
+        let config = ClusterConfig { sync: SyncPolicy::Interval, ..recovering(seed) };
+        let mut cluster = running(1, config);
+        run_line(&mut cluster, "incr key").unwrap();
+        for node in owners {
+            cluster.add_node(node, 20.0).unwrap();
+        }
+        cluster.repair().unwrap();
+        play_until(&mut cluster, |world| !(1..=4).any(|node| has_ballot(world, node)));
+
+        cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
+        for node in owners {
+            cluster.power_loss(node).unwrap();
+        }
+        for node in ["node1"].into_iter().chain(owners) {
+            drop(cluster.without_waiting(|cluster| cluster.restart(node)));
+        }
+        let is_revived = has_ballot(&cluster.world_view(), 1);
+        play_until(&mut cluster, |world| !has_ballot(world, 1));
+        let recovering =
+            (2..=4).filter(|node| cluster.world_view().hosts.is_recovering(NodeId(*node)));
+        let is_during_recovery = recovering.count() > 1;
+
+        // The next update builds on the first one, as if the ballot were still there.
+        play_until(&mut cluster, |world| (1..=4).all(|node| world.is_settled(NodeId(node))));
+        run_line(&mut cluster, "incr key").unwrap();
+        assert_eq!(cluster.get(KEY, &at(Level::All)).unwrap().value.as_deref(), Some(&b"2"[..]));
+        assert_eq!(cluster.check().violations, []);
+        is_revived && is_during_recovery
+    };
+    assert!((1..20).any(is_dropped_during_recovery));
+}
+
+/// MEM-2 and AV-1: a joiner hears that its join was aborted, and stops gossiping. Then the only
+/// node that has adopted the abort loses its files, so node2 still takes the joiner for a member.
+#[test]
+fn aborted_joiner_may_be_believed_dead() {
+    let config = ClusterConfig { replicas: 2, sync: SyncPolicy::Interval, ..recovering(1) };
+    let mut cluster = running(2, config);
+    cluster.start_add_node("node3", 1.0).unwrap();
+    play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Copying));
+    // A recovering donor aborts the join. The leader then waits for node2 to confirm that.
+    cluster.power_loss("node1").unwrap();
+    drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
+    play_until(&mut cluster, |world| world.topology.stage().is_none());
+    cluster.kill("node2").unwrap();
+    let joiner_gossips = |world: &WorldView| {
+        world.hosts.agent(NodeId(3)).is_some_and(|it| !it.membership().is_removed(NodeId(3)))
+    };
+    play_until(&mut cluster, |world| !joiner_gossips(world));
+
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    drop(cluster.without_waiting(|cluster| cluster.restart("node2")));
+    cluster.advance(cluster.world_view().belief_bound() * 2);
+
+    let hosts = cluster.world_view().hosts;
+    assert!(!hosts.is_down(NodeId(3)) && !hosts.is_believed_alive(NodeId(2), NodeId(3)));
+    // To node2, the join goes on. So it refuses the writes that need the joiner.
+    let puts = (0..20).map(|key| cluster.put(key.to_string(), "", &via("node2", Level::One)));
+    let errors: Vec<_> = puts.filter_map(Result::err).collect();
+    assert!(!errors.is_empty() && !errors.iter().any(Error::is_indeterminate), "{errors:?}");
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// KV-1: the only node loses a write with its files, and says so. A restore from a node that has
+/// joined since cannot bring the write back.
+#[test]
+fn restore_need_not_revive_reported_loss() {
+    let config = ClusterConfig { sync: SyncPolicy::Interval, ..recovering(1) };
+    let mut cluster = running(1, config);
+    // The write gets a later epoch than any that the node reaches after its loss.
+    cluster.add_node("node0", 1.0).unwrap();
+    cluster.remove_node("node0").unwrap();
+    cluster.put(KEY, "value", &at(Level::Quorum)).unwrap();
+    cluster.rig().damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    assert_eq!(cluster.restart("node1").unwrap().lost_writes, 1);
+
+    cluster.add_node("node2", 1.0).unwrap();
+    cluster.power_loss("node1").unwrap();
+    assert_eq!(cluster.restart("node1").unwrap().lost_writes, 0);
+    assert!(!cluster.world_view().hosts.is_recovering(NodeId(1)));
+
+    assert_eq!(cluster.get(KEY, &at(Level::All)).unwrap().value, None);
+    assert_eq!(cluster.world_view().anomalies().lost_to_disks, 1);
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// A lost write: damage brings a deleted value back to node1. The other replicas recover from a
+/// power loss, but their floors still stand for the delete.
+#[test]
+fn purged_delete_is_not_lost_while_replicas_recover() {
+    let is_revived = |seed| {
+        let mut cluster =
+            running(3, ClusterConfig { sync: SyncPolicy::Interval, ..recovering(seed) });
+        let value = cluster.put(KEY, "value", &at(Level::All)).unwrap().version;
+        // The flipped bit must come between the put and the delete.
+        fill(&mut cluster, 20);
+        cluster.delete(KEY, &at(Level::All)).unwrap();
+        cluster.repair().unwrap();
+
+        cluster.rig().damage_disk("node1", DiskCorruption::Rot).unwrap();
+        for node in ["node2", "node3"] {
+            cluster.power_loss(node).unwrap();
+        }
+        for node in ["node2", "node3", "node1"] {
+            drop(cluster.without_waiting(|cluster| cluster.restart(node)));
+        }
+        let is_revived = version_on(&cluster.world_view(), 1) == Some(value);
+
+        play_until(&mut cluster, |world| (1..=3).all(|node| world.is_settled(NodeId(node))));
+        assert_eq!(cluster.get(KEY, &at(Level::All)).unwrap().value, None);
+        assert_eq!(cluster.world_view().anomalies().lost_writes, 0);
+        is_revived
+    };
+    assert!((1..20).any(is_revived));
+}
+
+/// AV-1: a power loss keeps the discard of a clear, and takes the topology that is logged after it.
+/// The node refuses older versions, although its topology knows of no clear.
+#[test]
+fn clear_may_refuse_puts_before_its_topology_is_logged() {
+    let keeps_only_discard = |seed| {
+        let mut cluster = running(1, ClusterConfig { seed, ..ClusterConfig::default() });
+        // The clear gets a version that is above those of later puts.
+        cluster.rig().skew_all(3_600_000_000);
+        cluster.put(KEY, "old", &at(Level::All)).unwrap();
+        cluster.advance(Duration::SECOND);
+        cluster.rig().skew_all(0);
+
+        let mut clear = cluster.start_admin(AdminCommand::ClearData).unwrap();
+        assert!(clear.poll(&mut cluster).is_pending());
+        play_until(&mut cluster, |world| version_on(world, 1).is_none());
+        // As after a client's write, the file has the records before they are synced.
+        let store = cluster.world_view().hosts.store(NodeId(1)).unwrap();
+        store.commit(store.log_clock(cluster.now()).unwrap()).unwrap();
+        cluster.power_loss("node1").unwrap();
+        cluster.start_admin(AdminCommand::Restart { name: "node1".to_owned() }).unwrap();
+
+        let world = cluster.world_view();
+        let is_behind =
+            world.hosts.topology_at(NodeId(1)).unwrap().epoch() < world.topology.epoch();
+        let keeps_only_discard = is_behind && version_on(&world, 1).is_none();
+        cluster.put(KEY, "new", &at(Level::All)).unwrap();
+        assert_eq!(cluster.check().violations, []);
+        keeps_only_discard
+    };
+    assert!((1..40).any(keeps_only_discard));
+}
+
+/// KV-3: in the last stage of a removal, node1 alone is the quorum of a write. It dies, and its
+/// forced removal goes back to the ring of both nodes, whose quorum is larger.
+#[test]
+fn read_may_miss_write_of_an_abandoned_ring() {
+    for (replicas, is_watched) in [(3, true), (3, false), (1, true), (1, false)] {
+        let mut cluster = running(2, ClusterConfig { replicas, ..ClusterConfig::default() });
+        cluster.watch(is_watched);
+        let key = key_of(&cluster, NodeId(2));
+        cluster.start_remove_node("node2").unwrap();
+        play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Retiring));
+        cluster.pause("node2").unwrap();
+        cluster.put(&key, "lost", &via("node1", Level::Quorum)).unwrap();
+        cluster.kill("node1").unwrap();
+        cluster.resume("node2").unwrap();
+
+        let names = vec!["node1".to_owned()];
+        let mut removal =
+            cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
+        let mut missed = 0;
+        while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {
+            let answers = cluster.clients().take_answers().into_values();
+            missed += answers.filter(|it| matches!(it, Ok(OpReport::Read(_)))).count();
+            drop(cluster.start_get(&key, &via("node2", Level::Quorum)));
+            cluster.advance(Duration::from_millis(1));
+        }
+        assert!(missed > 0);
+        assert_eq!(cluster.world_view().anomalies().lost_writes, 1);
+        assert_eq!(cluster.check().violations, [], "{replicas} replicas, watched: {is_watched}");
+    }
+}
+
+/// Returns a key of which `node` is a replica.
+fn key_of(cluster: &Cluster, node: NodeId) -> String {
+    let topology = cluster.world_view().topology;
+    let is_owned = |key: &String| topology.is_replica(node, Key::new(key).unwrap().token());
+    (0..).map(|number| format!("key{number}")).find(is_owned).unwrap()
 }
