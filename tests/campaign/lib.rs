@@ -33,6 +33,7 @@ mod zones;
 mod clients;
 mod draw;
 mod history;
+mod openings;
 mod rare_faults;
 mod transactions;
 mod updates;

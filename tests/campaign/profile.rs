@@ -84,17 +84,26 @@ impl Profile {
         }
     }
 
-    /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are
-    /// always among them.
-    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
-        let kinds: &[_] = match self {
+    /// Returns true if the profile has all of the `wanted` kinds.
+    pub(super) fn allows(self, wanted: &[NemesisKind]) -> bool {
+        wanted.iter().all(|wanted| self.kinds().iter().any(|(kind, _)| kind == wanted))
+    }
+
+    fn kinds(self) -> &'static [(NemesisKind, u64)] {
+        match self {
             Profile::Default | Profile::Updates | Profile::Transactions => &DEFAULT,
             Profile::Network => &NETWORK,
             Profile::Disk => &DISK,
             Profile::Membership => &MEMBERSHIP,
             Profile::Skew => &SKEW,
             Profile::BeyondBudget => &BEYOND_BUDGET,
-        };
+        }
+    }
+
+    /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are
+    /// always among them.
+    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
+        let kinds = self.kinds();
         let ends_fault =
             |kind| matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
         // A kind that ends a fault takes no draw. Swapping the two conditions would change every

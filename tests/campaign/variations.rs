@@ -22,6 +22,7 @@ impl SeedPlan {
         let mut plan = SeedPlan::draw_plain(seed, profile, nodes, ops);
         vary(&mut plan, profile);
         super::rare_faults::add_to(&mut plan);
+        super::openings::add_to(&mut plan, profile);
         super::zones::add_to(&mut plan);
         let rng = &mut RngStreams::new(seed).stream("capacity");
         if rng.below(4) == 0 {
@@ -388,11 +389,11 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 }
 
 /// The time in which most elections are over.
-const ELECTION_TIME: Duration = Duration::from_secs(2);
+pub(super) const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// A longer time between two requests of a plain plan is a pause.
 const LONGEST_GAP: Duration = Duration::from_millis(40);
 /// The messages at which a stalled node dies, each with its position among those of its type.
-const STALL_POINTS: [(MessageKind, u32); 8] = [
+pub(super) const STALL_POINTS: [(MessageKind, u32); 8] = [
     // The copy begins after the second fence.
     (MessageKind::Fenced, 2),
     (MessageKind::Page, 1),

@@ -118,8 +118,10 @@ impl CoverageGate {
             (hits(Probe::VoterSwapped), seeds / SEEDS_PER_SWAP),
         ];
 
+        let openings = OPENING_PROBES.map(|probe| (hits(probe), seeds / SEEDS_PER_OPENING));
+
         let mut lacks = Vec::new();
-        for ((what, count), floor) in floors {
+        for ((what, count), floor) in floors.into_iter().chain(openings) {
             if count < floor {
                 lacks.push(format!("{what}: {count} of {floor}"));
             }
@@ -143,6 +145,18 @@ const SEEDS_PER_SILENCE: u64 = 25;
 const SEEDS_PER_LOST_ZONE: u64 = 10;
 /// A voter must be swapped for one of another zone once in so many seeds.
 const SEEDS_PER_SWAP: u64 = 40;
+/// The situations that only the scripted openings reach often. A change of the node's timing could
+/// make a script miss its aim.
+const OPENING_PROBES: [Probe; 6] = [
+    Probe::OutdatedPreVote,
+    Probe::RemovedBeforeRestart,
+    Probe::RemovalMissed,
+    Probe::PurgedByRecoveringOwner,
+    Probe::HandedBack,
+    Probe::RestoredAfterLoss,
+];
+/// Each of [`OPENING_PROBES`] must be hit once in so many seeds.
+const SEEDS_PER_OPENING: u64 = 500;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

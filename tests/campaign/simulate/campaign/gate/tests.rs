@@ -54,6 +54,7 @@ fn gate_needs_rare_faults() {
         (Probe::UnequalWhileMoving, 2_000),
         (Probe::ZoneDown, 200),
         (Probe::VoterSwapped, 50),
+        (Probe::OutdatedPreVote, 4),
     ] {
         let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
         totals.probes.insert(probe, 2);
