@@ -37,7 +37,12 @@ struct SteadyLoad {
     has_transactions: bool,
     is_near_capacity: bool,
     members: Vec<String>,
-    /// The number of requests so far.
+    /// The coordinators of [`WINDOW`] requests, which then repeat. On a slow network, the order
+    /// decides how often a request is resent. So windows can be compared only if they share it.
+    coordinators: Vec<String>,
+    /// The number of the load's requests so far.
+    turn: u64,
+    /// The same with the writes of the hot key. It gives each write a value of its own.
     sent: u64,
 }
 
@@ -64,6 +69,10 @@ impl SeedRun<'_> {
 
     fn serve_steady_load(&mut self) -> RunResult {
         let load = &mut self.begin_load();
+        // A get of a missing key needs no disk read, so it is hedged less often. The usual cost
+        // must be that of a key with a value, as in the later windows.
+        self.write_hot_key(load, 1);
+        self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
         let usual = self.await_window(load, None)?;
         self.disturb(load)?;
         self.await_window(load, Some(&usual))?;
@@ -82,7 +91,9 @@ impl SeedRun<'_> {
         let has_transactions =
             has_room_for_intents(&self.plan.test_options.limits) && rng.below(4) > 0;
         let is_near_capacity = rng.below(8) == 0;
-        let members = self.names().collect();
+        let members: Vec<String> = self.names().collect();
+        let any_member = |_| members[rng.below(members.len() as u64) as usize].clone();
+        let coordinators = (0..WINDOW).map(any_member).collect();
         let mut load = SteadyLoad {
             rng,
             gap: Duration::ZERO,
@@ -90,6 +101,8 @@ impl SeedRun<'_> {
             has_transactions,
             is_near_capacity,
             members,
+            coordinators,
+            turn: 0,
             sent: 0,
         };
 
@@ -151,11 +164,7 @@ impl SeedRun<'_> {
         let first = load.rng.below(load.members.len() as u64) as usize;
         load.members.rotate_left(first);
         let writers = 1 + load.rng.below(2) as usize;
-        for via in load.members.clone().into_iter().take(writers) {
-            let request = load.hot_request(via, HotOp::Increment, TransactionOp::WriteAll);
-            self.say(PlanStep::Request(request.clone()).to_string());
-            self.clients.start(&mut self.cluster, &request);
-        }
+        self.write_hot_key(load, writers);
         // The fault comes at any step of these writes.
         let before_fault = load.rng.below(16);
         self.send(load, before_fault)?;
@@ -173,6 +182,15 @@ impl SeedRun<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Starts a write of the hot key through each of the first `writers` members.
+    fn write_hot_key(&mut self, load: &mut SteadyLoad, writers: usize) {
+        for via in load.members.clone().into_iter().take(writers) {
+            let request = load.hot_request(via, HotOp::Increment, TransactionOp::WriteAll);
+            self.say(PlanStep::Request(request.clone()).to_string());
+            self.clients.start(&mut self.cluster, &request);
+        }
     }
 
     /// Keeps up the load until a window is served, at the `usual` cost if that is known. Returns
@@ -253,13 +271,15 @@ impl SeedRun<'_> {
 
 impl SteadyLoad {
     fn next_request(&mut self) -> PlanRequest {
-        let via = self.members[self.rng.below(self.members.len() as u64) as usize].clone();
-        if self.sent % 4 >= self.puts {
+        let turn = self.turn;
+        self.turn += 1;
+        let via = self.coordinators[(turn % WINDOW) as usize].clone();
+        if turn % 4 >= self.puts {
             return self.hot_request(via, HotOp::Get, TransactionOp::Get);
         }
 
         // The keys take turns, so that two puts of one key do not conflict.
-        let key = put_key((self.sent / 4 * self.puts + self.sent % 4) % PUT_KEYS);
+        let key = put_key((turn / 4 * self.puts + turn % 4) % PUT_KEYS);
         self.sent += 1;
         PlanRequest { key, level: Level::Quorum, via: Some(via), op: PlanOp::Put(self.sent, None) }
     }
@@ -347,7 +367,7 @@ const RECOVERY_BOUND: Duration = Duration::from_secs(60);
 /// The number of requests that are judged together.
 const WINDOW: u64 = 40;
 /// A window may have this many times the usual messages of a type. Hedges and resends depend on
-/// chance.
+/// the retry budget, and on what the window before has left in flight.
 const MARGIN: u64 = 2;
 /// The requests per second of a busy node. A low rate gives the same backlog, in seconds, with
 /// fewer requests.
