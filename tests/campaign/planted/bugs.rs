@@ -124,6 +124,14 @@ bugs! {
     L95 "KV-13" "reads ask only the old ring during `ReadBoth`"
     L96 "KV-5" "a read of a moving key skips its write-back if a quorum of the old owners agrees"
     L97 "AV-1" "the end of a repair stops a removed node that still has clients"
+    L98 "MOVE-3" "a recovering replica confirms versions that it lacks"
+    L99 "MEM-2" "a new member believes that its join was aborted, and falls silent"
+    L100 "KV-3" "reads find nothing during a forced removal"
+    L101 "AV-1" "a member that has restarted ignores the clients of a removed node"
+    L102 "ELECT-2" "a pre-vote of an earlier term counts"
+    L103 "KV-1" "an abort drops the copies that an old owner has lost"
+    L104 "KV-1" "a write whose last copy leaves with an aborted join is not reported as lost"
+    L105 "AV-1" "a replica refuses hints in the name of a floor that it does not have"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -125,6 +125,14 @@ fn search(bug: Bug) -> Search {
         Bug::L90 | Bug::L95 | Bug::L96 => runs(Profile::Membership, 300, 200),
         Bug::L97 => runs(Profile::Membership, 1_000, 1_000),
         Bug::L91 | Bug::L92 => runs(Profile::Network, 200, 50),
+        Bug::L98 => scene(scenarios::hand_off_to_recovering_owners),
+        Bug::L99 => scene(scenarios::quiet_join),
+        Bug::L100 => scene(scenarios::reads_during_forced_removal),
+        Bug::L101 => runs(Profile::Membership, 100, 400),
+        Bug::L102 => runs(Profile::Network, 100, 2_000),
+        Bug::L103 => runs(Profile::Default, 100, 4_000),
+        Bug::L104 => scene(scenarios::joiner_dies_with_last_copy),
+        Bug::L105 => runs(Profile::Network, 200, 50),
         Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
     }
 }

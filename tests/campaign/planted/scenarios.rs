@@ -5,8 +5,8 @@
 
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, Level, Violation};
-use kvsim_sim::api::{DiskFault, HealScope, RequestOptions};
+use kvsim_core::types::{Duration, KeyChange, Level, Violation};
+use kvsim_sim::api::{AdminCommand, DiskFault, HealScope, KeyAction, KeyRequest, RequestOptions};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 /// Three nodes, of which each holds everything, and somebody who sees every event.
@@ -107,6 +107,76 @@ pub(crate) fn noise(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     cluster.rig().corrupt_gossip(20.0);
     cluster.advance(LONGER_THAN_A_DEATH);
+    verdict(cluster)
+}
+
+/// L98: a node misses a join with the only copies of some ballots, and hands them over while the
+/// owners recover from a power loss.
+pub(crate) fn hand_off_to_recovering_owners(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    drop(cluster.partition(&[vec!["node1", "node2"], vec!["node3"]]));
+    for key in 0..20 {
+        let increment = KeyAction::Change(KeyChange::Increment(1));
+        let request = KeyRequest::new(key.to_string().as_bytes(), increment, &via("node3"));
+        drop(cluster.start(request.expect("a valid key")));
+    }
+    cluster.advance(LONGER_THAN_A_DEADLINE);
+    drop(cluster.kill("node3"));
+    cluster.heal(HealScope::Network);
+    drop(cluster.add_node("node4", 1.0));
+
+    for node in ["node1", "node2", "node4"] {
+        drop(cluster.power_loss(node));
+    }
+    for node in ["node3", "node1", "node2", "node4"] {
+        drop(cluster.start_admin(AdminCommand::Restart { name: node.to_owned() }));
+    }
+    cluster.advance(LONGER_THAN_A_DEATH);
+    verdict(cluster)
+}
+
+/// L99: a node joins, and no request follows that would miss it sooner.
+pub(crate) fn quiet_join(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    drop(cluster.add_node("node4", 1.0));
+    cluster.advance(LONGER_THAN_A_DEATH * 2);
+    verdict(cluster)
+}
+
+/// L100: a forced removal takes one of three copies. The watcher is off, because it would see the
+/// wrong reply of the replica first.
+pub(crate) fn reads_during_forced_removal(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    cluster.watch(false);
+    drop(cluster.put("key", "value", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.kill("node3"));
+    cluster.advance(LONGER_THAN_A_DEATH);
+    drop(cluster.start_force_remove_node("node3"));
+    for _ in 0..20 {
+        drop(cluster.get("key", &via("node1")));
+    }
+    verdict(cluster)
+}
+
+/// L104: of the members, only node1 has a write, and loses it. The joiner that has it too dies.
+pub(crate) fn joiner_dies_with_last_copy(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Never);
+    drop(cluster.start_add_node("node4", 1.0));
+    // The join stands still while the others are cut off.
+    cluster.advance(Duration::from_millis(3));
+    drop(cluster.partition(&[vec!["node1", "node4"], vec!["node2", "node3"]]));
+    cluster.advance(Duration::from_millis(20));
+    for key in 0..20 {
+        let one = RequestOptions { level: Some(Level::One), ..via("node4") };
+        drop(cluster.start_put(key.to_string(), "value", &one));
+    }
+    cluster.advance(Duration::from_millis(20));
+
+    drop(cluster.power_loss("node1"));
+    drop(cluster.start_admin(AdminCommand::Restart { name: "node1".to_owned() }));
+    drop(cluster.kill("node4"));
+    cluster.heal(HealScope::Network);
+    cluster.advance(LONGER_THAN_A_DEATH * 3);
     verdict(cluster)
 }
 
