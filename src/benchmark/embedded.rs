@@ -141,7 +141,6 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
         replicas: config.replicas,
         vnodes: config.vnodes,
         cluster_uid: 0,
-        has_zones: false,
     };
     let (directory, names) = Directory::open(&run.directory, &manifest)?;
 

@@ -67,7 +67,6 @@ pub fn on_disk(
         replicas: settings.replicas,
         vnodes: settings.vnodes,
         cluster_uid: boot_id::random(),
-        has_zones: false,
     };
     let (directory, names) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;

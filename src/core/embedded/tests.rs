@@ -150,7 +150,6 @@ impl Machine {
             replicas: self.settings.replicas,
             vnodes: VNODES,
             cluster_uid: 1,
-            has_zones: false,
         };
         let (directory, names) =
             Directory::on_disk(Arc::clone(&self.disk) as Arc<dyn Disk>, &manifest)?;

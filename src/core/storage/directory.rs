@@ -36,11 +36,9 @@
 //! may leave `none` although nodes exist; the next start corrects that with
 //! [`Directory::set_has_nodes`].
 //!
-//! # Zones
-//! A build of kvsim that predates zones cannot decode a topology with zones, and would conclude
-//! that the WAL has no topology. So FORMAT gets a higher version before the first such topology is
-//! written, which makes that build refuse the directory. A directory without zones keeps the lower
-//! version.
+//! # Versions
+//! FORMAT is written in version 3. Version 2 differs only in that its WALs have no zones, so it is
+//! read alike, and replaced when the directory has opened.
 //!
 //! # Untrusted directories
 //! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and
@@ -84,7 +82,7 @@ named_enum! {
     }
 }
 
-/// The settings that a data directory was created with. Only `has_zones` can change.
+/// The settings that a data directory was created with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Manifest {
     /// The kind of clock.
@@ -95,8 +93,6 @@ pub struct Manifest {
     pub vnodes: u16,
     /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
     pub cluster_uid: u64,
-    /// True if a WAL may hold a topology with zones: see [`Directory::enable_zones`].
-    pub has_zones: bool,
 }
 
 named_enum! {
@@ -301,25 +297,24 @@ impl Directory {
 
         // Leave `None` on failure, because either version of FORMAT may then be on disk.
         *state = None;
-        self.replace_format(self.format, has_nodes)?;
+        self.replace_format(has_nodes)?;
         *state = Some(has_nodes);
         Ok(())
     }
 
-    /// Records durably in FORMAT that there are zones. Call it before a WAL gets a topology that
-    /// has them, unless the directory was created with zones.
-    pub fn enable_zones(&mut self) -> Result<(), StorageError> {
-        if !self.format.has_zones {
-            let format = Manifest { has_zones: true, ..self.format };
-            self.replace_format(format, self.has_nodes())?;
-            self.format = format;
+    /// Rewrites a FORMAT of an earlier version. A failure is ignored, because a directory must open
+    /// even on a full disk, and the next start tries again.
+    fn upgrade_format(&self) {
+        let has_nodes = self.has_nodes();
+        let text = read_text(&*self.disk, FORMAT, MAX_FORMAT_BYTES);
+        if text.is_ok_and(|text| text != self.format.to_text(has_nodes)) {
+            let _ = self.replace_format(has_nodes);
         }
-        Ok(())
     }
 
-    fn replace_format(&self, format: Manifest, has_nodes: bool) -> Result<(), StorageError> {
+    fn replace_format(&self, has_nodes: bool) -> Result<(), StorageError> {
         self.update(FORMAT, |disk| {
-            write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
+            write_temporary(disk, FORMAT, &self.format.to_text(has_nodes))?;
             disk.sync_dir("")?;
             rename_temporary(disk, FORMAT)
         })
@@ -440,7 +435,7 @@ impl Manifest {
     ///
     /// ```text
     /// kvsim data directory
-    /// format: 2
+    /// format: 3
     /// clock: virtual
     /// copies: 3
     /// vnodes: 128
@@ -449,9 +444,12 @@ impl Manifest {
     /// check: <16 hex digits>
     /// ```
     fn to_text(self, has_nodes: bool) -> String {
+        self.to_text_in(FORMAT_VERSION, has_nodes)
+    }
+
+    fn to_text_in(self, version: u32, has_nodes: bool) -> String {
         let nodes = if has_nodes { "some" } else { "none" };
-        let Manifest { clock, replicas, vnodes, cluster_uid: uid, has_zones } = self;
-        let version = if has_zones { ZONES_VERSION } else { FORMAT_VERSION };
+        let Manifest { clock, replicas, vnodes, cluster_uid: uid } = self;
         let clock = clock.name();
         let text = format!(
             "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {replicas}\n\
@@ -461,7 +459,7 @@ impl Manifest {
     }
 
     /// Parses FORMAT into the manifest, and whether the directory has nodes. Returns `None` unless
-    /// `text` is exactly what [`Manifest::to_text`] writes.
+    /// `text` is exactly what [`Manifest::to_text`] writes, in a known version.
     fn from_text(text: &str) -> Option<(Manifest, bool)> {
         let field =
             |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
@@ -470,11 +468,12 @@ impl Manifest {
             replicas: field("copies")?.parse().ok()?,
             vnodes: field("vnodes")?.parse().ok()?,
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
-            has_zones: field("format")?.parse() == Ok(ZONES_VERSION),
         };
         let has_nodes = field("nodes")? == "some";
         // Re-encoding verifies the checksum and every other byte at once.
-        if format.to_text(has_nodes) == text { Some((format, has_nodes)) } else { None }
+        let is_intact = (OLDEST_VERSION..=FORMAT_VERSION)
+            .any(|version| format.to_text_in(version, has_nodes) == text);
+        if is_intact { Some((format, has_nodes)) } else { None }
     }
 }
 
@@ -488,8 +487,7 @@ struct DirListing {
 }
 
 impl DirListing {
-    /// Lists the directory. Fails with E103 if it is not a data directory, and with E104 if it has
-    /// [`DEFERRED`].
+    /// Lists the directory. Fails with E103 if it is not a data directory.
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
         let entries = disk.list("").map_err(|error| listing_error(path, &error))?;
         let is_rewriting =
@@ -511,8 +509,6 @@ impl DirListing {
                 && check_name(name).is_ok()
             {
                 listing.names.push(name.to_owned());
-            } else if entry == DEFERRED {
-                return Err(StorageError::DeferredSync { file: display_path(&path.join(entry)) });
             } else {
                 return Err(StorageError::Foreign { file: display_path(&path.join(entry)) });
             }
@@ -661,10 +657,10 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
     if title == Some(TITLE)
         && let Some(found) = version
     {
-        if found > ZONES_VERSION && !has_damaged_version(&text, found) {
-            return Err(StorageError::Newer { file, found, known: ZONES_VERSION });
+        if found > FORMAT_VERSION && !has_damaged_version(&text, found) {
+            return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
         }
-        if found < FORMAT_VERSION && !has_damaged_version(&text, found) {
+        if found < OLDEST_VERSION && !has_damaged_version(&text, found) {
             return Err(StorageError::Older { file });
         }
     }
@@ -677,7 +673,7 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
 /// Returns `true` if the version number `found` in FORMAT is corrupt: the checksum matches once a
 /// known version replaces it.
 fn has_damaged_version(text: &str, found: u32) -> bool {
-    [FORMAT_VERSION, ZONES_VERSION].into_iter().any(|known| {
+    (OLDEST_VERSION..=FORMAT_VERSION).any(|known| {
         let repaired = text.replacen(&format!("format: {found}"), &format!("format: {known}"), 1);
         Manifest::from_text(&repaired).is_some()
     })
@@ -714,14 +710,12 @@ fn rename_temporary(disk: &dyn Disk, name: &str) -> io::Result<()> {
 pub const LOCK: &str = "LOCK";
 pub const FORMAT: &str = "FORMAT";
 const FORMAT_TMP: &str = "FORMAT.tmp";
-/// The marker file of an older kvsim that skipped fsyncs. It exists only after a crash.
-const DEFERRED: &str = "_DEFERRED";
 /// The first line of FORMAT.
 const TITLE: &str = "kvsim data directory";
 /// The version of FORMAT, and of the directory's layout, that this code writes.
-const FORMAT_VERSION: u32 = 2;
-/// The version of a directory with zones.
-const ZONES_VERSION: u32 = 3;
+const FORMAT_VERSION: u32 = 3;
+/// The oldest version that it reads.
+const OLDEST_VERSION: u32 = 2;
 /// The suffix of a file that is being written.
 const TEMPORARY: &str = ".tmp";
 /// The size limit of a metadata file: enough for one line per node in the largest cluster.

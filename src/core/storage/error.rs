@@ -36,9 +36,6 @@ pub enum StorageError {
     Newer { file: String, found: u32, known: u32 },
     /// An older kvsim wrote the file, in a format that is no longer supported. Nothing was changed.
     Older { file: String },
-    /// An older kvsim crashed and left this marker file: its WAL may claim fsyncs that did not
-    /// happen. Nothing was changed.
-    DeferredSync { file: String },
     /// The file belongs to another node, or to a node of another cluster. Nothing was changed.
     OtherNode { file: String, found: u64, expected: u64 },
     /// A node's WAL has grown since the data directory was closed. Nothing was changed.
@@ -93,9 +90,7 @@ impl StorageError {
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => {
                 ErrorCode::ForeignFile
             }
-            Self::Newer { .. } | Self::Older { .. } | Self::DeferredSync { .. } => {
-                ErrorCode::UnsupportedFormat
-            }
+            Self::Newer { .. } | Self::Older { .. } => ErrorCode::UnsupportedFormat,
             Self::OtherNode { .. } | Self::FromCopy { .. } => ErrorCode::WrongWal,
             Self::OtherClock { .. } | Self::OfLiveNode { .. } => ErrorCode::WrongDirectoryKind,
             Self::BadCompaction { .. } => ErrorCode::DamagedCompaction,
@@ -192,7 +187,6 @@ impl StorageError {
                 | Self::MissingSegment { .. }
                 | Self::AllWalsGone { .. }
                 | Self::Older { .. }
-                | Self::DeferredSync { .. }
                 | Self::FromCopy { .. }
                 | Self::BadCompaction { .. }
                 | Self::NoRoom { .. }
@@ -229,10 +223,6 @@ impl StorageError {
             Self::Newer { .. } => "use a newer kvsim",
             Self::Older { .. } => {
                 "choose another directory, or export the data with the kvsim that wrote it"
-            }
-            Self::DeferredSync { .. } => {
-                "open the directory once with that kvsim, or delete the file (a torn write then \
-                 counts as corruption)"
             }
             Self::OtherNode { .. } => {
                 "move it out of the directory, and put back the file that belongs there"
@@ -281,9 +271,6 @@ impl StorageError {
                 "{file} has format version {found}, but this kvsim supports only up to {known}"
             ),
             Self::Older { file } => format!("{file} has an old format that this kvsim cannot read"),
-            Self::DeferredSync { file } => {
-                format!("an older kvsim crashed with unsynced writes and left {file}")
-            }
             Self::OtherNode { file, found, expected } => format!(
                 "{file} belongs to another log (its id is {found:016x}, not {expected:016x})"
             ),

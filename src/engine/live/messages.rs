@@ -58,7 +58,6 @@ pub(crate) struct StatusPage {
     pub hints: u64,
     pub operations: EndedOperations,
     /// The same operations by kind, with the latencies of the successful ones.
-    #[serde(default)]
     pub latencies: Vec<OperationMetrics>,
     /// The last join that the node has led, unless that was aborted or left to another leader.
     #[serde(skip_serializing_if = "Option::is_none")]

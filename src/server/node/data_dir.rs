@@ -87,8 +87,7 @@ impl NodeDir {
         };
         let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
-        let manifest =
-            Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid, has_zones: false };
+        let manifest = Manifest { clock: ClockKind::Wall, replicas, vnodes, cluster_uid };
         let (directory, stored_names) = match &settings.data_dir {
             Some(path) => Directory::open(path, &manifest)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &manifest)?,

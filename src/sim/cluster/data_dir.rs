@@ -436,8 +436,6 @@ fn start_recovered(
 fn resume_clock(world: &mut World, scan: &ClusterScan) {
     let session_end = match scan.closed.time {
         Some(close_time) => close_time.max(scan.clock),
-        // A shutdown marker from an earlier release has no time, but the clock records have it.
-        None if scan.closed.is_known() => scan.clock,
         // The session did not close cleanly.
         None => scan.time.max(scan.saved_time),
     };

@@ -22,9 +22,6 @@ impl Cluster {
         contact: Option<NodeId>,
     ) -> Result<(), Error> {
         let id = member.id;
-        if !member.zone.is_default() {
-            self.world.dir.directory.enable_zones()?;
-        }
         // Move aside any directory that an earlier node of this name has left.
         self.world.dir.vacate(&member.name)?;
         self.world.insert_host(member, &mut self.observers);

@@ -59,7 +59,6 @@ impl ClusterDir {
             replicas: config.replicas,
             vnodes: config.vnodes,
             cluster_uid,
-            has_zones: config.zones.count() > 1,
         };
 
         let (directory, names) = match backing {

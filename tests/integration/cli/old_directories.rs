@@ -45,17 +45,6 @@ fn old_segment_is_refused() {
     assert_refused_unchanged(root.path(), ".wal has an old format");
 }
 
-#[test]
-fn deferred_marker_is_refused_until_deleted() {
-    let root = with_data();
-    let marker = root.path().join("d/_DEFERRED");
-    fs::write(&marker, "node1 5\n").unwrap();
-    assert_refused_unchanged(root.path(), "delete the file");
-
-    fs::remove_file(marker).unwrap();
-    assert_eq!(on_directory(root.path(), "get apple -q", &[]).1, "red\n");
-}
-
 /// Returns a temporary directory that contains the data directory `d`.
 fn with_data() -> TempDir {
     let root = tempfile::tempdir().unwrap();

@@ -92,25 +92,6 @@ fn flag_must_agree_with_the_directory() {
     assert_eq!(session(folder.path(), "get a", &[])[0]["value"], "1");
 }
 
-/// A kvsim without zones reads version 2, and refuses any later one.
-#[test]
-fn format_version_rises_with_the_first_zone() {
-    for (commands, flags, version) in [
-        ("addnode x; addnode y --zone a", &[][..], 2),
-        ("put a 1", &["--zones", "2"], 3),
-        ("addnode x --zone b", &[], 3),
-        ("addnode x --zone b; put a 1; back", &[], 3),
-        ("addnode x --zone b; back; redo", &[], 3),
-        ("addnode x --zone b", &["--nodes", "0"], 3),
-    ] {
-        let folder = tempdir().unwrap();
-        session(folder.path(), commands, flags);
-        let format = fs::read_to_string(folder.path().join("d/FORMAT")).unwrap();
-        assert!(format.contains(&format!("\nformat: {version}\n")), "{commands}: {format}");
-        session(folder.path(), "check", &[]);
-    }
-}
-
 #[test]
 fn library_and_node_refuse_a_directory_with_zones() {
     let folder = tempdir().unwrap();

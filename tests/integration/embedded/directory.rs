@@ -185,13 +185,7 @@ fn directory_keeps_vnodes_and_replicas() {
 fn foreign_directories_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let virtual_time = directory.path().join("virtual");
-    let format = Manifest {
-        clock: ClockKind::Virtual,
-        replicas: 3,
-        vnodes: 150,
-        cluster_uid: 1,
-        has_zones: false,
-    };
+    let format = Manifest { clock: ClockKind::Virtual, replicas: 3, vnodes: 150, cluster_uid: 1 };
     Directory::open(&virtual_time, &format).unwrap().0.finish_creation().unwrap();
     assert_eq!(code(KeyValueStore::builder().directory(&virtual_time).build()), "KV-E106");
 

@@ -392,13 +392,7 @@ fn second_client_finishes_after_kills() {
 fn begin_directory(world: &World, node: Node, contact: Node) -> Directory {
     let cluster_uid =
         u64::from_str_radix(cluster_id(world, contact).as_str().unwrap(), 16).unwrap();
-    let manifest = Manifest {
-        clock: ClockKind::Wall,
-        replicas: 3,
-        vnodes: 128,
-        cluster_uid,
-        has_zones: false,
-    };
+    let manifest = Manifest { clock: ClockKind::Wall, replicas: 3, vnodes: 128, cluster_uid };
     let (directory, _) = Directory::open(&world.directory(node.port), &manifest).unwrap();
     let addresses = format!("7 {} {} 1\n", contact.port, contact.address());
     directory.write_note(Note::Peers, &addresses).unwrap();

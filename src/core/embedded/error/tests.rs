@@ -103,13 +103,7 @@ fn directories() -> Vec<Error> {
         error(KeyValueStore::builder().directory(directory.path()).vnodes(2).build()),
     ];
     let simulated = tempfile::tempdir().unwrap();
-    let format = Manifest {
-        clock: ClockKind::Virtual,
-        replicas: 3,
-        vnodes: 8,
-        cluster_uid: 1,
-        has_zones: false,
-    };
+    let format = Manifest { clock: ClockKind::Virtual, replicas: 3, vnodes: 8, cluster_uid: 1 };
     Directory::open(simulated.path(), &format).unwrap().0.finish_creation().unwrap();
     let found = [
         after(&|path| spoil(&segment(&path.join("ann")))),

@@ -714,13 +714,7 @@ fn open_rejects_missing_or_damaged_log() {
 
 /// Like [`on_disk`], for a disk that needs no lock.
 fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
-    let fresh = Manifest {
-        clock: ClockKind::Wall,
-        replicas: 3,
-        vnodes: 8,
-        cluster_uid: 1,
-        has_zones: false,
-    };
+    let fresh = Manifest { clock: ClockKind::Wall, replicas: 3, vnodes: 8, cluster_uid: 1 };
     let (directory, names) = Directory::on_disk(disk, &fresh)?;
     if directory.is_new {
         directory.finish_creation()?;

@@ -55,6 +55,7 @@ impl Directory {
     /// Ends the recovery: from now on [`Directory::remove_node`] deletes. Returns
     /// [`Directory::take_notes`].
     pub fn finish_recovery(&self) -> Vec<String> {
+        self.upgrade_format();
         lock(&self.aside).is_recovered = true;
         self.take_notes()
     }

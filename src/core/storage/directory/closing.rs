@@ -174,13 +174,7 @@ mod tests {
 
     #[test]
     fn incomplete_or_damaged_note_is_ignored() {
-        let fresh = Manifest {
-            clock: ClockKind::Virtual,
-            replicas: 3,
-            vnodes: 8,
-            cluster_uid: 1,
-            has_zones: false,
-        };
+        let fresh = Manifest { clock: ClockKind::Virtual, replicas: 3, vnodes: 8, cluster_uid: 1 };
         let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
         let wals = BTreeMap::from([("a".to_owned(), wal(5, "five", 50))]);
 

@@ -11,7 +11,6 @@ const FRESH: Manifest = Manifest {
     replicas: 3,
     vnodes: 128,
     cluster_uid: 0x00ab_cdef_0123_4567,
-    has_zones: false,
 };
 
 /// Returns an error's text without the names specific to this run.
@@ -72,42 +71,36 @@ fn open_lists_nodes_sorted() {
 fn format_file_is_pinned() {
     insta::assert_snapshot!(FRESH.to_text(false), @r"
     kvsim data directory
-    format: 2
+    format: 3
     clock: virtual
     copies: 3
     vnodes: 128
     cluster: 00abcdef01234567
     nodes: none
-    check: 5aef58d725531d63
+    check: d7e54af20ca21086
     ");
 
     for has_nodes in [false, true] {
         assert_eq!(Manifest::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
     }
 
-    let wall = Manifest {
-        clock: ClockKind::Wall,
-        replicas: 1,
-        vnodes: 4_096,
-        cluster_uid: u64::MAX,
-        has_zones: false,
-    };
+    let wall =
+        Manifest { clock: ClockKind::Wall, replicas: 1, vnodes: 4_096, cluster_uid: u64::MAX };
     assert_eq!(Manifest::from_text(&wall.to_text(true)), Some((wall, true)));
 }
 
-/// A kvsim without zones knows version 2, and refuses any later one.
 #[test]
-fn zones_raise_the_format_version() {
-    let root = tempfile::tempdir().unwrap();
-    let mut directory = founded(root.path());
-    directory.enable_zones().unwrap();
-    directory.set_has_nodes(true).unwrap();
-    drop(directory);
+fn format_2_is_replaced_once_the_directory_has_opened() {
+    for has_nodes in [false, true] {
+        let disk = MemoryDisk::new();
+        let old_text = FRESH.to_text_in(2, has_nodes);
+        disk.plant(FORMAT, old_text.as_bytes());
 
-    let text = fs::read_to_string(root.path().join(FORMAT)).unwrap();
-    assert!(text.contains("\nformat: 3\n"), "{text}");
-    let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
-    assert_eq!(directory.format, Manifest { has_zones: true, ..FRESH });
+        let (directory, _) = Directory::on_disk(Arc::new(disk.clone()), &FRESH).unwrap();
+        assert_eq!(disk.dump()[FORMAT], old_text.as_bytes(), "its logs may still be refused");
+        directory.finish_recovery();
+        assert_eq!(disk.after_power_loss().dump()[FORMAT], FRESH.to_text(has_nodes).as_bytes());
+    }
 }
 
 #[test]
@@ -248,8 +241,8 @@ fn damaged_format_file_is_refused() {
         (FRESH.to_text(false).replace("copies: 3", "copies: 2"), "KV-E101"),
         (FRESH.to_text(false).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
         (FRESH.to_text(false) + "more\n", "KV-E101"),
-        (FRESH.to_text(false).replace("format: 2", "format: 4\nregions: 2"), "KV-E104"),
-        (FRESH.to_text(false).replace("format: 2", "format: x"), "KV-E101"),
+        (FRESH.to_text(false).replace("format: 3", "format: 4\nregions: 2"), "KV-E104"),
+        (FRESH.to_text(false).replace("format: 3", "format: x"), "KV-E101"),
         (FRESH.to_text(false).replace("kvsim", "other"), "KV-E101"),
         (String::new(), "KV-E101"),
         ("x".repeat(100_000), "KV-E101"),
@@ -377,7 +370,7 @@ fn interrupted_creation_needs_valid_temp_format() {
         (Some(text.clone()), true),
         (Some(text[..text.len() - 1].to_owned()), false),
         (Some(text.replace("copies: 3", "copies: 2")), false),
-        (Some(text.replace("format: 2", "format: 4\nregions: 2")), false),
+        (Some(text.replace("format: 3", "format: 4\nregions: 2")), false),
         (Some(String::new()), false),
         (None, false),
     ] {

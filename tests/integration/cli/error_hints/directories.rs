@@ -198,7 +198,7 @@ fn e101_store_opens_with_restored_format_file() {
         is_refused_until_restored(damaged, "KV-E101", "restore it from a backup");
     }
     is_refused_until_restored(
-        backup.replace("format: 2", "format: 4\nregions: 2"),
+        backup.replace("format: 3", "format: 4\nregions: 2"),
         "KV-E104",
         "use a newer kvsim",
     );
@@ -271,7 +271,7 @@ fn e103_returned_format_file_opens() {
 fn e104_matching_version_opens_directory() {
     let workspace = Workspace::new();
     let format = fs::read_to_string(workspace.path("d/FORMAT")).unwrap();
-    fs::write(workspace.path("d/FORMAT"), format.replace("format: 2", "format: 4\nregions: 2"))
+    fs::write(workspace.path("d/FORMAT"), format.replace("format: 3", "format: 4\nregions: 2"))
         .unwrap();
     workspace.is_refused(&[], "KV-E104", "use a newer kvsim");
     fs::write(workspace.path("d/FORMAT"), format).unwrap();

@@ -37,7 +37,7 @@ fn e101_node_starts_with_restored_format_file() {
             );
         }
     }
-    fs::write(&format, backup.replace("format: 2", "format: 4\nregions: 2")).unwrap();
+    fs::write(&format, backup.replace("format: 3", "format: 4\nregions: 2")).unwrap();
     assert_advises(&world.refused(nodes[1].port, &[]), "KV-E104", "use a newer kvsim");
 
     assert_eq!(fs::read_to_string(world.directory(nodes[0].port).join("FORMAT")).unwrap(), backup);
