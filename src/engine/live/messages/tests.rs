@@ -81,7 +81,7 @@ fn fields(json: &Json, pointer: &str) -> Vec<(String, String)> {
 }
 
 /// Checks that `json` survives reading and writing, and that each of its fields is named if it is
-/// missing or mistyped. Only `latencies` may be missing, because older nodes do not report them.
+/// missing or mistyped.
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned>(json: &Json) {
     let read = |json: &Json| decode::<T>(json.to_string().as_bytes());
@@ -89,17 +89,12 @@ fn check<T: Serialize + DeserializeOwned>(json: &Json) {
 
     for (pointer, name) in fields(json, "") {
         for wrong in [None, Some(json!([[]]))] {
-            let is_valid = wrong.is_none() && name == "latencies";
             let mut json = json.clone();
             let object = json.pointer_mut(&pointer).unwrap().as_object_mut().unwrap();
             match wrong {
                 Some(wrong) => object.insert(name.clone(), wrong),
                 None => object.shift_remove(&name),
             };
-            if is_valid {
-                read(&json).unwrap();
-                continue;
-            }
             let problem =
                 read(&json).err().unwrap_or_else(|| panic!("{json} is accepted")).to_string();
             assert!(problem.contains(&format!("field `{name}`")), "{json}: {problem}");
