@@ -132,6 +132,7 @@ bugs! {
     L103 "KV-1" "an abort drops the copies that an old owner has lost"
     L104 "KV-1" "a write whose last copy leaves with an aborted join is not reported as lost"
     L105 "AV-1" "a replica refuses hints in the name of a floor that it does not have"
+    L106 "KV-3" "a forced removal does without a survivor that has the last copy of a quorum write"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -180,6 +180,25 @@ pub(crate) fn joiner_dies_with_last_copy(seed: u64) -> Vec<Violation> {
     verdict(cluster)
 }
 
+/// L106: of the two replicas that have a write, one is removed while the other is down.
+pub(crate) fn forced_removal_while_survivor_is_down(seed: u64) -> Vec<Violation> {
+    let config = ClusterConfig { seed, nodes: 7, vnodes: 1, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).expect("a valid cluster");
+    cluster.watch(true);
+    cluster.advance(LONGER_THAN_AN_ELECTION);
+    let replicas = cluster.locate("key").expect("a valid key").replicas;
+    let [holder, dead, stale] = replicas.try_into().expect("three replicas");
+
+    drop(cluster.kill(&stale));
+    drop(cluster.put("key", "value", &via(&dead)));
+    drop(cluster.kill(&dead));
+    drop(cluster.kill(&holder));
+    drop(cluster.restart(&stale));
+    drop(cluster.force_remove_node(&dead));
+    drop(cluster.get("key", &via(&stale)));
+    verdict(cluster)
+}
+
 const LONGER_THAN_AN_ELECTION: Duration = Duration::from_secs(3);
 const LONGER_THAN_A_DEATH: Duration = Duration::from_secs(5);
 /// Of an operation; and then a hint that was lost is sent again.

@@ -13,6 +13,7 @@ use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, NodeId};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::Backing;
+use kvsim_sim::world::disk_faults::DiskFailure;
 
 use super::workload::assert_sound;
 use super::*;
@@ -625,4 +626,38 @@ fn only_node_may_forget_a_former_member() {
     cluster.add_node("node3", 1.0).unwrap();
     assert!(cluster.world_view().hosts.ids().eq(&[NodeId(1), NodeId(2)]));
     assert_sound(&mut cluster);
+}
+
+/// A quorum write is on two replicas. One is removed, and the other cannot give its copy, because
+/// it is down or cannot read. Without that copy, the new replicas would form a quorum that lacks
+/// the write.
+#[test]
+fn forced_removal_needs_a_survivor_of_every_quorum_write() {
+    for is_down in [true, false] {
+        let config = ClusterConfig { vnodes: 1, cache_entries: 0, ..with_replicas(3, 1) };
+        let mut cluster = cluster_of(7, config);
+        // The node before the dead one gains no range, so the removal needs it only as a donor.
+        let [holder, dead, stale] = cluster.locate("key").unwrap().replicas.try_into().unwrap();
+        cluster.kill(&stale).unwrap();
+        cluster.put("key", "value", &via(&dead, Level::Quorum)).unwrap();
+        cluster.kill(&dead).unwrap();
+        cluster.restart(&stale).unwrap();
+        if is_down {
+            cluster.kill(&holder).unwrap();
+        } else {
+            cluster.rig().fail_disk(&holder, DiskFailure::Reads).unwrap();
+        }
+
+        let error = cluster.force_remove_node(&dead).unwrap_err();
+        assert!(error.to_string().contains(&holder), "{error}");
+        let read = cluster.get("key", &via(&stale, Level::Quorum));
+        assert!(read.is_err(), "{read:?}");
+
+        cluster.heal(HealScope::Disk);
+        drop(cluster.restart(&holder));
+        assert!(cluster.force_remove_node(&dead).unwrap().lost.is_empty());
+        let read = cluster.get("key", &via(&stale, Level::Quorum)).unwrap();
+        assert_eq!(read.value.as_deref(), Some(&b"value"[..]));
+        assert_sound(&mut cluster);
+    }
 }

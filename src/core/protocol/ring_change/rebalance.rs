@@ -42,7 +42,8 @@
 //!   read can have relied on a new owner.
 //! - **A forced removal** takes dead nodes out of the ring. They may be most of a range's old
 //!   owners, so a fence needs a majority of the new owners only. Every new owner merges from all
-//!   surviving old owners, so that every quorum holds the newest surviving version.
+//!   surviving old owners, so that every quorum holds the newest surviving version. The removal
+//!   aborts if a silent survivor may have the last copy of a quorum write.
 //! - **A stuck change** has reached ReadBoth, so it cannot abort, and has then lost a majority of
 //!   some range. It waits until the nodes return, or the operator asks to remove them by force. The
 //!   change then *gives up* on those nodes, and requires all other owners instead of a majority.
@@ -206,6 +207,9 @@ impl Rebalance {
         for moved in run.topology.moves() {
             let gainers = moved.new.without(&moved.old);
             let losers = losers(moved);
+            if let Some(survivor) = needed_survivor(run, &moved.old) {
+                return Err(survivor);
+            }
 
             // The first gainer replaces the first loser, and so on, while there are losers left.
             for (index, &gainer) in gainers.as_slice().iter().enumerate() {
@@ -482,6 +486,17 @@ fn remaining_node_without_vote(run: &ChangeRun) -> Option<NodeId> {
         return None;
     }
     members.first().map(|member| member.id)
+}
+
+/// Returns a silent node among the `old` owners that a forced removal cannot do without, because a
+/// quorum write may be on none of those that respond. The new owners could form a quorum without
+/// that write.
+fn needed_survivor(run: &ChangeRun, old: &Replicas) -> Option<NodeId> {
+    let silent = old.without(&run.responsive(old));
+    if !is_forced(run) || silent.len() < Level::Quorum.need(old.len()) {
+        return None;
+    }
+    silent.as_slice().iter().copied().find(|node| !run.topology.record().dead.contains(node))
 }
 
 /// Chooses the `old` owners that a gainer copies from, so that every new quorum has all
