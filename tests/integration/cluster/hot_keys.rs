@@ -7,7 +7,7 @@ use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Duration, Key, Version};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Fault, FaultInjection, KeyAction, KeyChange, KeyRequest};
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{Capacity, ClusterConfig};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};
@@ -158,6 +158,28 @@ fn many_slow_readers_do_not_outvote_each_other() {
         };
         assert!(read_for(&mut cluster, 7) > 0);
         assert_eq!(read_for(&mut cluster, 3), 0, "{nodes} nodes");
+    }
+}
+
+/// Each of three readers takes its ballot just as the update of the one before is accepted, so
+/// their updates all succeed, and outvote each other's gets.
+#[test]
+fn readers_do_not_take_their_ballots_in_step() {
+    for (seed, queue) in [(1, 16), (1, 20), (2, 16), (2, 20)] {
+        for gets_between in 0..4 {
+            let mut cluster = cluster_of(5, ClusterConfig { replicas: 2, ..small(seed) });
+            cluster.put(KEY, "1", &at(Level::All)).unwrap();
+            // A full queue makes every round trip equally long.
+            cluster.rig().set_capacity(Capacity { queue, ..Capacity::new(50) });
+            let load = Load { nodes: 1..=3, ..Load::reads(KEY, 25) };
+            load.run(&mut cluster, 30);
+            for node in ["node1", "node2", "node3"] {
+                cluster.start(increment(node)).unwrap();
+                load.run(&mut cluster, gets_between);
+            }
+            load.run(&mut cluster, 1_200);
+            load.assert_plain(&mut cluster, 100);
+        }
     }
 }
 

@@ -44,6 +44,8 @@
 //! - A node has only one shared read per key and consistency level.
 //! - Its update gives way to competing ballots, so the last node to prepare succeeds. The other
 //!   nodes back off exponentially, and their plain gets then succeed.
+//! - Updates that succeed in turn can outvote each other's gets too. So a node also backs off while
+//!   its updates find that nobody has written the key.
 //! - While the competing ballot keeps changing, a node waits longer in a larger cluster, because
 //!   more nodes can each outvote all gets for a round trip.
 //! - A shared read's task outlives the deadlines of the waiting requests. Otherwise, on a slow
@@ -57,7 +59,7 @@ use crate::node::local::Local;
 use crate::node::{NodeEvent, Now};
 use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Goal, NodeList, Operation, Outcome};
-use crate::types::{CacheMode, Duration, Key, Level, Time, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, Level, Time, Version};
 
 /// The shared reads of a node. Each has either a timer or a running task.
 #[derive(Debug, Default)]
@@ -92,14 +94,27 @@ struct SharedRead {
     /// How often the shared read's own update has given way to a competing ballot since the last
     /// success.
     defeats: u32,
+    /// The [id](Entry::id) of the entry that its last update has found, or zero for a missing key.
+    last_found: Option<Version>,
+    /// How many of its updates in a row have found the same entry again.
+    needless_updates: u32,
 }
 
 impl SharedRead {
     /// Returns how long to wait for a competing update that takes `round_trips`. Each defeat
-    /// doubles the wait.
+    /// and each needless update doubles the wait.
     fn max_wait(&self, round_trips: u64) -> Duration {
-        let backoff = 1 << self.defeats.min(MAX_DOUBLINGS);
-        (self.round_trip * round_trips).max(MIN_WAIT) * backoff
+        let doublings = self.defeats + self.needless_updates.min(MAX_NEEDLESS_DOUBLINGS);
+        (self.round_trip * round_trips).max(MIN_WAIT) * (1 << doublings.min(MAX_DOUBLINGS))
+    }
+
+    /// Notes that a task in this `mode` has found `entry`.
+    fn on_found(&mut self, mode: TaskMode, entry: Option<&Entry>) {
+        let id = entry.map_or(Version::ZERO, Entry::id);
+        let found = if mode == TaskMode::Update { Some(id) } else { None };
+        let is_needless = found.is_some() && found == self.last_found;
+        self.needless_updates = if is_needless { self.needless_updates + 1 } else { 0 };
+        self.last_found = found;
     }
 }
 
@@ -136,6 +151,8 @@ impl SharedReads {
                 ballot_seen_at: now.monotonic,
                 round_trip: now.monotonic.since(task.started),
                 defeats: 0,
+                last_found: None,
+                needless_updates: 0,
             };
             timers.insert((now.monotonic + FIRST_PAUSE, id.clone()));
             reads.insert(id, read);
@@ -238,6 +255,9 @@ impl SharedReads {
             Outcome::Indeterminate(_) => read.round_trip = now.monotonic.since(task.started),
             _ => {
                 read.defeats = 0;
+                if let Outcome::Found { entry, .. } = outcome {
+                    read.on_found(task.mode, entry.as_ref());
+                }
                 return std::mem::take(&mut read.current_requests);
             }
         }
@@ -288,6 +308,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(16);
 const MIN_WAIT: Duration = Duration::from_millis(50);
 /// Caps the backoff at 64 times the initial wait.
 const MAX_DOUBLINGS: u32 = 6;
+/// With four times the wait, readers leave each other more than half of the time for plain gets.
+/// A longer wait could starve them beside conditional writes that keep failing.
+const MAX_NEEDLESS_DOUBLINGS: u32 = 2;
 /// A task's timeout, in round trips. It must cover a get and two attempts of an update, which take
 /// five.
 const TIMEOUT_ROUND_TRIPS: u64 = 8;
