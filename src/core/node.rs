@@ -270,7 +270,7 @@ impl Node {
         let mut clock = recover_clock(now, id, &topology, &recovered);
         if !config.is_first {
             // The run id is random, so its low bits serve as the salt.
-            clock.restart(run.0 as u16);
+            clock.restart(run.0 as u32);
         }
 
         // Rejoin gossip and elections with the saved incarnation and vote (the WAL's `ballot`).

@@ -16,6 +16,9 @@
 //! random salt after a restart. The next 15 bits number *blocks* of 2^16 counters: a clock that may
 //! repeat its timestamps moves on to a later block. The top bit is [`ABOVE_FUTURE`].
 //!
+//! A timestamp that is not a new reading of the physical clock can be the same in two runs, for
+//! many versions. Then only the salt keeps the runs apart, so it also chooses the block.
+//!
 //! # Caveats
 //! Two coordinators that have not heard of each other order their writes by their physical clocks,
 //! if these differ by less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
@@ -38,6 +41,8 @@ pub(crate) struct HybridClock {
     coordinator: NodeId,
     /// The counter of the first version in each microsecond: the current block, and the salt.
     first_counter: u32,
+    /// The random blocks to skip before a timestamp is reused, unless they have been skipped.
+    salt_blocks: u32,
     /// The highest counter that [`HybridClock::next`] has issued.
     highest_counter: u32,
     /// The newest version that was issued or seen, except those from the future.
@@ -59,6 +64,7 @@ impl HybridClock {
         HybridClock {
             coordinator,
             first_counter: 0,
+            salt_blocks: 0,
             highest_counter: 0,
             last: Version::ZERO,
             has_issued_last: false,
@@ -72,10 +78,11 @@ impl HybridClock {
     ///
     /// The WAL may have lost recent versions that other nodes still have, and the physical clock
     /// may be behind them. So counters start at the random `salt`.
-    pub fn restart(&mut self, salt: u16) {
-        self.first_counter = u32::from(salt);
-        // Here the salt takes the 16 bits just below `ABOVE_FUTURE`.
-        self.above_future_counter = u32::from(salt) << 15;
+    pub fn restart(&mut self, salt: u32) {
+        self.first_counter = salt & u32::from(u16::MAX);
+        // Half of the blocks stay free for later steps of the clock.
+        self.salt_blocks = salt >> 18;
+        self.above_future_counter = salt;
     }
 
     /// Issues a version above every version issued or seen, except those from the future.
@@ -84,6 +91,10 @@ impl HybridClock {
 
         // Versions are ordered by time, then by coordinator, then by counter.
         let last = self.last;
+        if now <= last.time && !self.has_issued_last {
+            let skipped = std::mem::take(&mut self.salt_blocks) << 16;
+            self.first_counter = (self.first_counter + skipped) % ABOVE_FUTURE;
+        }
         self.last = if now > last.time {
             // The usual case: physical time has moved on.
             self.first_at(now)

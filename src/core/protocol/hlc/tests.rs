@@ -101,7 +101,7 @@ fn restart_never_reuses_version() {
     let mut clock = HybridClock::new(NodeId(4));
     let known = clock.next(Time(9));
     let mut lost = vec![clock.next(Time(9)), clock.next(Time(10))];
-    for salt in [1, 2, u16::MAX] {
+    for salt in [1, 2, u32::MAX] {
         let mut again = HybridClock::new(NodeId(4));
         again.observe(Time(0), known);
         again.restart(salt);
@@ -184,4 +184,23 @@ fn newest_outlives_a_clock_that_passes_it_and_returns() {
     clock.next(at(2));
 
     assert_eq!(clock.newest(), ahead);
+}
+
+/// A clock that stands still, or that follows a peer, repeats its timestamps in each run. With a
+/// hundred versions in a run, a salt of 16 bits would fail in one pair of runs in 300.
+#[test]
+fn runs_whose_salts_share_the_low_bits_repeat_no_version() {
+    let (peer, future) = (version(10, 9, 0), version(HOUR, 9, 0));
+    let mut issued = std::collections::BTreeSet::new();
+    for salt in [0x0100_0007, 0x0200_0007, 0x3300_0008] {
+        let mut clock = HybridClock::new(NodeId(4));
+        clock.restart(salt);
+        for round in 0..100 {
+            if round == 50 {
+                clock.observe(Time(0), peer);
+            }
+            assert!(issued.insert(clock.next(Time(0))), "salt {salt}");
+            assert!(issued.insert(clock.next_above(Time(0), future)), "salt {salt}");
+        }
+    }
 }
