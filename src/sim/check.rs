@@ -52,6 +52,9 @@ pub(crate) struct Checkers {
     /// The nodes that a forced removal has taken out of the ring, until [`Checkers::write_off`]
     /// records their data as lost.
     removed_by_force: Vec<NodeId>,
+    /// The first epoch of the last ring change. Its topology cannot tell that after an appointment
+    /// of new voters, which skips epochs.
+    change_began: Epoch,
     reviving_puts: Vec<RevivingPut>,
     /// The acknowledged and indeterminate writes.
     pub acks: AckHistory,

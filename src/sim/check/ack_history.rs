@@ -13,8 +13,8 @@
 //! 3. `on_confirmed`, for each replica whose confirmation arrives after the acknowledgement.
 //!
 //! Later events take copies away, and so lower what the checks may expect: `on_power_loss`,
-//! `on_moved` and `on_aborted` (a ring change ends), `on_removed` (a forced removal), `on_cleared`
-//! and `on_emptied`.
+//! `on_moved`, `on_aborted` and `on_abandoned` (a ring change ends), `on_removed` (a forced
+//! removal), `on_cleared` and `on_emptied`.
 //!
 //! # Terms
 //! - An *update* is an atomic read-modify-write, which runs Paxos on its key. Replicas store its
@@ -560,6 +560,20 @@ impl AckHistory {
         }
     }
 
+    /// Notes that a ring change has gone back from its last stage, because the new owners are gone.
+    /// The `losers` of a key are its replicas again, but they have missed the writes of that stage,
+    /// and may have dropped the earlier ones.
+    pub(crate) fn on_abandoned(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
+        for (key, history) in self.keys.iter_mut() {
+            let Some(losers) = losers(key) else { continue };
+            let Some(write) = &mut history.acked else { continue };
+            for &node in losers.as_slice() {
+                self.holders.change(write, |holders| holders.targets.extend([node]));
+                self.holders.unconfirm(write, node);
+            }
+        }
+    }
+
     /// Notes that `node` was removed with all its data. `remaining` has the newest version of each
     /// key on the other nodes.
     ///
@@ -689,6 +703,14 @@ impl AckHistory {
         if loss.kept < loss.had {
             self.power_losses.entry(key).or_default().push(loss);
         }
+    }
+
+    /// Returns the keys whose newest acknowledged write has lost a copy to a disk, in no order.
+    pub(super) fn keys_with_losses(&self) -> Vec<Key> {
+        let has_lost_copy = |key: &&Key| {
+            self.newest(key).is_some_and(|write| self.losses(key, write.version).next().is_some())
+        };
+        self.power_losses.keys().filter(has_lost_copy).cloned().collect()
     }
 
     /// Returns the power losses that took this version from a node.

@@ -30,7 +30,7 @@ use super::Checkers;
 use super::ack_history::{CrashSnapshot, Destruction, UnsyncedLoss};
 use super::disks::incarnation_on_disk;
 use super::rules::asked;
-use super::truth::knows_deleted;
+use super::truth::{abandons_next_ring, knows_deleted};
 use crate::world::World;
 use crate::world::observation::Crash;
 
@@ -80,8 +80,21 @@ impl Checkers {
     /// Notes what a restarted node has lost to a power loss or a corrupt disk. `is_unaware` is true
     /// if the node has not noticed the corruption.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
-        let Some(snapshot) = self.acks.crash_snapshots.remove(&node) else { return };
+        if let Some(snapshot) = self.acks.crash_snapshots.remove(&node) {
+            self.note_lost_copies(world, node, snapshot, is_unaware);
+        }
+        // Even a plain kill takes the staged writes. One of them may have been all that stood in
+        // for a write whose copies were lost earlier.
+        self.recount_losses(world);
+    }
 
+    fn note_lost_copies(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        snapshot: CrashSnapshot,
+        is_unaware: bool,
+    ) {
         // Compare each key's version before the crash with its version now.
         let versions_now = self.versions_and_floors_at(world, node);
         for (key, had) in snapshot.versions {
@@ -91,8 +104,6 @@ impl Checkers {
             let loss = UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware };
             self.acks.on_power_loss(key, loss);
         }
-
-        self.count_lost_writes(world, self.keys_with_losses(), |_, _| false, Destruction::Disk);
     }
 
     /// Counts a write that has just been acknowledged, if its replicas have lost it while their
@@ -103,15 +114,11 @@ impl Checkers {
         }
     }
 
-    /// Returns the keys whose newest acknowledged write has lost a copy to a disk.
-    fn keys_with_losses(&self) -> Vec<Key> {
-        let mut keys = Vec::new();
-        for (key, write) in self.acks.acked() {
-            if self.acks.losses(key, write.version).next().is_some() {
-                keys.push(key.clone());
-            }
-        }
-        keys
+    /// Counts the writes that have lost copies to disks, and have none left by now. Call it when a
+    /// node may have dropped a copy that no replica has.
+    pub(super) fn recount_losses(&mut self, world: &World) {
+        let keys = self.acks.keys_with_losses();
+        self.count_lost_writes(world, keys, |_, _| false, Destruction::Disk);
     }
 
     /// Counts the acknowledged writes of `keys` as lost if they are on no node, or only on nodes
@@ -123,6 +130,9 @@ impl Checkers {
         drops: impl Fn(NodeId, &Key) -> bool,
         cause: Destruction,
     ) {
+        if keys.is_empty() {
+            return;
+        }
         // A node is unreadable if it is down, or its WAL has failed.
         let (readable_nodes, unreadable_nodes): (Vec<NodeId>, Vec<NodeId>) =
             world.hosts.ids().partition(|node| world.hosts.is_readable(**node));
@@ -215,19 +225,26 @@ impl Checkers {
             self.forget_lost_writes();
         }
 
+        if world.topology.stage() == Some(Stage::Fencing) {
+            self.change_began = world.topology.epoch();
+        }
+
         // Nodes drop copies only when a ring change ends.
         let Some(last_stage) = before.stage() else { return };
         if world.topology.stage().is_some() {
             return;
         }
-        if last_stage == Stage::Retiring {
+        let losers = |key: &Key| {
+            let RangeMove { old, new, .. } = move_of(before, key)?;
+            Some(old.without(new))
+        };
+        if abandons_next_ring(before, &world.topology) {
+            self.acks.on_abandoned(losers);
+        } else if last_stage == Stage::Retiring {
             // `Retiring` is the final stage, so the change is complete, and the former owners drop
             // their copies.
             self.removed_by_force.clone_from(&before.record().dead);
-            self.acks.on_moved(|key| {
-                let RangeMove { old, new, .. } = move_of(before, key)?;
-                Some(old.without(new))
-            });
+            self.acks.on_moved(losers);
         } else {
             // The change was aborted, so the nodes that were to become owners drop theirs.
             let gainers = |key: &Key| {
@@ -236,7 +253,7 @@ impl Checkers {
             };
             // Those may be the last copies of writes that the old owners have lost.
             let drops = |node, key: &Key| gainers(key).is_some_and(|nodes| nodes.contains(node));
-            self.count_lost_writes(world, self.keys_with_losses(), drops, Destruction::Disk);
+            self.count_lost_writes(world, self.acks.keys_with_losses(), drops, Destruction::Disk);
             self.acks.on_aborted(gainers);
         }
     }

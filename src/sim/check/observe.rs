@@ -100,6 +100,13 @@ impl Checkers {
 
             // Ring changes and repairs.
             Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
+            // Until a gainer hears that its change has aborted, late puts give it copies to drop.
+            Observation::Reported { node, event: NodeEvent::Adopted }
+                if world.hosts.topology_at(node).is_some_and(|it| it.stage().is_none()) =>
+            {
+                self.recount_losses(world)
+            }
+            Observation::HostRemoved(_) => self.recount_losses(world),
             Observation::ChangeEnded {
                 origin,
                 outcome: ChangeOutcome::Complete(moved),

@@ -8,7 +8,7 @@
 use kvsim_core::protocol::agent::{Agent, AgentOptions};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MemberState;
-use kvsim_core::ring::topology::Topology;
+use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::types::{Duration, Epoch, Key, NodeId, Time, Version};
 
 use super::rules::election::VoterPromises;
@@ -138,6 +138,15 @@ pub(crate) fn leaders(world: &World) -> impl Iterator<Item = (NodeId, u64)> {
 /// Returns true if `node` is a former member in this topology.
 pub fn is_removed(topology: &Topology, node: NodeId) -> bool {
     node < topology.record().next_node && topology.name(node).is_none()
+}
+
+/// Returns true if a change goes back to its old ring from the last stage, because all nodes of the
+/// next ring are gone. Only they were sure to have the writes.
+pub fn abandons_next_ring(before: &Topology, after: &Topology) -> bool {
+    before.stage() == Some(Stage::Retiring)
+        && !before.record().next_members().is_empty()
+        && after.stage().is_none()
+        && after.record().members == before.record().members
 }
 
 /// Returns true if `node` is up, and knows that `version` of `key` was deleted.

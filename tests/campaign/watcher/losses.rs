@@ -4,6 +4,7 @@
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{NodeId, Time};
+use kvsim_sim::check::truth::abandons_next_ring;
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::world::observation::Crash;
 
@@ -54,6 +55,7 @@ impl Watcher {
     /// Notes a forced removal or a clear that the successor of the topology `before` completes.
     pub fn on_topology_changed(&mut self, world: &WorldView, before: &Topology) {
         if may_remove_writes(world, before)
+            || abandons_next_ring(before, world.topology)
             || before.record().cleared_before < world.topology.record().cleared_before
         {
             self.last_loss = world.now;

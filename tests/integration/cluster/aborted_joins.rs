@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use kvsim::simulator::Error;
-use kvsim::{Cluster, Level};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::types::{Key, NodeId};
+use kvsim_core::types::{Duration, Key, NodeId};
 use kvsim_sim::api::DiskCorruption;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
-use super::{assert_filled, at, fill, hint_of, play_until, recovering, running, stage_on};
+use super::{assert_filled, at, fill, hint_of, play_until, recovering, running, stage_on, via};
 
 /// The joiner has all keys, but only the lost log knew that the copy was complete.
 #[test]
@@ -104,4 +104,30 @@ fn copy_that_leaves_with_dead_joiner_counts_as_lost() {
     assert_eq!(cluster.get(key, &at(Level::Quorum)).unwrap().value, None);
     assert_eq!(cluster.world_view().anomalies().lost_to_disks, 1);
     assert_eq!(cluster.check().violations, []);
+}
+
+/// The put of a lost write reaches the joiner only just after its join has aborted.
+#[test]
+fn late_put_to_an_aborted_joiner_brings_no_write_back() {
+    let is_lost = |seed| {
+        let config = ClusterConfig { sync: SyncPolicy::Never, ..recovering(seed) };
+        let mut cluster = running(1, config);
+        cluster.start_add_node("node2", 1.0).unwrap();
+        play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Fencing));
+        cluster.pause("node2").unwrap();
+        // The fence syncs the log.
+        cluster.advance(Duration::from_millis(20));
+        cluster.put("key", "value", &via("node1", Level::One)).unwrap();
+        cluster.power_loss("node1").unwrap();
+        drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
+
+        play_until(&mut cluster, |world| world.topology.stage().is_none());
+        cluster.resume("node2").unwrap();
+        cluster.advance(Duration::from_secs(5));
+
+        let is_gone = cluster.get("key", &at(Level::All)).unwrap().value.is_none();
+        assert_eq!(cluster.world_view().anomalies().lost_writes, u64::from(is_gone));
+        is_gone
+    };
+    assert!((1..20).any(is_lost));
 }

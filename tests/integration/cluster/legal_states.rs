@@ -499,6 +499,56 @@ fn read_may_miss_write_of_an_abandoned_ring() {
     }
 }
 
+/// MOVE-2: in the last stage of a join, a write at level one reaches only the old owner. Then an
+/// appointment of new voters skips many epochs, but the write still belongs to this join.
+#[test]
+fn write_during_a_join_keeps_its_level_after_an_appointment() {
+    let mut cluster = running(1, ClusterConfig { replicas: 2, ..recovering(1) });
+    cluster.start_add_node("node2", 1.0).unwrap();
+    play_until(&mut cluster, |world| stage_on(world, 2) == Some(Stage::Retiring));
+    cluster.advance(Duration::from_micros(1));
+    cluster.partition(&[vec!["node1"], vec!["node2"]]).unwrap();
+    cluster.put(KEY, "value", &via("node1", Level::One)).unwrap();
+    cluster.kill("node1").unwrap();
+
+    let epoch = cluster.world_view().topology.epoch();
+    let names = vec!["node1".to_owned()];
+    let mut removal =
+        cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
+    while cluster.world_view().topology.epoch() == epoch {
+        assert!(removal.poll(&mut cluster).is_pending() && cluster.step());
+    }
+    assert_eq!(cluster.world_view().topology.stage(), Some(Stage::Retiring));
+    assert_eq!(cluster.check().violations, []);
+}
+
+/// KV-5: node2 has become the only replica, and dies before the removal of node1 ends. Its forced
+/// removal goes back to the ring of both, so one dead node takes every copy of a quorum write.
+#[test]
+fn abandoned_ring_takes_its_writes_out_of_the_history() {
+    let mut cluster = running(2, recovering(1));
+    cluster.put(KEY, "value", &at(Level::All)).unwrap();
+    let before = cluster.linearizable_since();
+    cluster.start_remove_node("node1").unwrap();
+    play_until(&mut cluster, |world| version_on(world, 1).is_none());
+    assert_eq!(cluster.linearizable_since(), before, "nothing is lost yet");
+
+    cluster.kill("node2").unwrap();
+    let killed_at = cluster.now();
+    let names = vec!["node2".to_owned()];
+    let mut removal =
+        cluster.start_admin(AdminCommand::RemoveNodes { names, force: true }).unwrap();
+    while removal.poll(&mut cluster).map(Result::unwrap).is_pending() {
+        assert!(cluster.step());
+        // MOVE-6 must not expect the copy that node1 has dropped.
+        assert_eq!(cluster.check().violations, []);
+    }
+    assert_eq!(cluster.world_view().anomalies().lost_writes, 1);
+    assert_eq!(cluster.get(KEY, &at(Level::All)).unwrap().value, None);
+    assert!((killed_at..=cluster.now()).contains(&cluster.linearizable_since()));
+    assert_eq!(cluster.check().violations, []);
+}
+
 /// Returns a key of which `node` is a replica.
 fn key_of(cluster: &Cluster, node: NodeId) -> String {
     let topology = cluster.world_view().topology;

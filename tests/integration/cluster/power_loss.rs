@@ -16,7 +16,8 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint, Trap, TrapEffect, 
 
 use super::workload::{TestClients, assert_sound};
 use super::{
-    add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, running, small, via,
+    add_nodes, assert_filled, at, cluster_of, cluster_on, fill, open_segmented, play_until,
+    running, small, via,
 };
 
 const PLAIN: RequestOptions =
@@ -314,7 +315,6 @@ fn lost_data_is_restored_after_reopen() {
     let mut cluster = cluster_on(3, config.clone(), backing());
     cluster.advance(Duration::SECOND);
     fill(&mut cluster, 20);
-    cluster.session().sync_host().unwrap();
     let report = cluster.cut_power("node2").unwrap();
     assert!(report.unsynced_bytes > 20 * 20, "{report:?}");
 
@@ -574,6 +574,41 @@ fn write_that_is_lost_before_its_acknowledgement_counts() {
         cluster.advance(Duration::SECOND);
         // A power loss may spare a record that was not synced.
         let is_gone = cluster.get(key, &at(Level::All)).unwrap().value.is_none();
+        assert_eq!(cluster.world_view().anomalies().lost_writes, u64::from(is_gone));
+        is_gone
+    };
+    assert!((1..20).any(is_lost));
+}
+
+/// When the acknowledged write is lost, a newer one that no client was told of stands in for it.
+/// That one is only staged, so a plain kill takes it.
+#[test]
+fn write_counts_as_lost_when_its_successor_is_lost_too() {
+    let is_lost = |seed| {
+        let mut cluster = running(2, ClusterConfig { sync: SyncPolicy::Never, ..small(seed) });
+        let restart = |cluster: &mut Cluster, node: &str| {
+            drop(cluster.without_waiting(|cluster| cluster.restart(node)));
+        };
+        cluster.put("key", "acknowledged", &at(Level::All)).unwrap();
+        cluster.power_loss("node2").unwrap();
+        cluster.power_loss("node1").unwrap();
+        restart(&mut cluster, "node1");
+
+        cluster.partition(&[vec!["node1"], vec!["node2"]]).unwrap();
+        cluster.start_put("key", "staged", &via("node1", Level::One)).unwrap();
+        let (key, started) = (Key::new("key").unwrap(), cluster.now());
+        play_until(&mut cluster, |world| {
+            world.hosts.version_at(NodeId(1), &key).is_some_and(|version| version.time >= started)
+        });
+        cluster.pause("node1").unwrap();
+        restart(&mut cluster, "node2");
+        cluster.kill("node1").unwrap();
+        restart(&mut cluster, "node1");
+
+        cluster.heal(HealScope::Network);
+        cluster.advance(Duration::from_secs(5));
+        // A power loss may spare a record that was not synced.
+        let is_gone = cluster.get("key", &at(Level::All)).unwrap().value.is_none();
         assert_eq!(cluster.world_view().anomalies().lost_writes, u64::from(is_gone));
         is_gone
     };

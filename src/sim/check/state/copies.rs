@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim_core::node::Replica;
 use kvsim_core::ring::Ring;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Invariant, Key, Level, NodeId, Replicas, Version, Violation};
+use kvsim_core::types::{Epoch, Invariant, Key, Level, NodeId, Replicas, Version, Violation};
 
 use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
@@ -87,7 +87,7 @@ impl StateCheck<'_> {
         if self.ring_change.is_none() {
             census.check_stable_ring(report);
         } else {
-            census.check_changing_ring(report);
+            census.check_changing_ring(self.checkers.change_began, report);
         }
         census.check_acknowledged(report);
 
@@ -223,7 +223,7 @@ impl<'a> CopyCensus<'a> {
     }
 
     /// Checks that a ring change keeps every acknowledged write readable (MOVE-1 to MOVE-3).
-    fn check_changing_ring(&self, report: &mut CheckReport) {
+    fn check_changing_ring(&self, began: Epoch, report: &mut CheckReport) {
         let record = self.world.topology.record();
         let Some((stage, members)) = &record.change else { return };
         // A forced removal is not checked, since it does not copy from the dead nodes.
@@ -234,7 +234,8 @@ impl<'a> CopyCensus<'a> {
         let next_ring = Ring::from_members(members, record.replicas);
         let live_writes = self.acks.live(self.world.latest_clock());
         let writes = live_writes.filter(|(key, write)| !self.acks.is_destroyed(key, write));
-        let results = writes.map(|(key, write)| self.check_move(key, write, *stage, &next_ring));
+        let results =
+            writes.map(|(key, write)| self.check_move(key, write, *stage, began, &next_ring));
         report.add_each("MOVE-1 to MOVE-3", results);
     }
 
@@ -401,7 +402,7 @@ impl<'a> CopyCensus<'a> {
     }
 
     /// Checks that an acknowledged write stays readable while its key moves from its `old` owners
-    /// to its `new` ones:
+    /// to its `new` ones, in a change that `began` at this epoch:
     ///
     /// ```text
     /// stage              Fencing  Copying  ReadBoth  Retiring
@@ -414,6 +415,7 @@ impl<'a> CopyCensus<'a> {
         key: &Key,
         write: &AckedWrite,
         stage: Stage,
+        began: Epoch,
         next_ring: &Ring,
     ) -> Option<Violation> {
         // Skip a write that was recovered from disk, because its epoch and level are unknown.
@@ -424,7 +426,7 @@ impl<'a> CopyCensus<'a> {
 
         // Each stage takes one epoch, so the write's epoch tells in which stage it was made.
         let stages_before_write = epoch.0.checked_sub(self.world.topology.first_epoch().0);
-        let is_from_change = stages_before_write.is_some();
+        let is_from_change = epoch >= began;
 
         // MOVE-1: both the old and the new owners must confirm a write made before `Retiring`.
         if stages_before_write.is_some_and(|stages| stages < Stage::Retiring as u64) {
