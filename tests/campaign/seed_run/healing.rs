@@ -368,11 +368,14 @@ impl SeedRun<'_> {
     /// REP-2: checks that a repair of equal replicas finds nothing.
     fn check_repair_is_idle(&mut self) -> RunResult {
         self.say(NemesisOp::Repair.to_string());
+        let may_drop = convergence::has_value_to_drop(&self.cluster.world_view());
         let wrong = match self.cluster.repair() {
             Ok(report) if !report.left_out.is_empty() => {
                 format!("no answer from {}", report.left_out.join(" "))
             }
-            Ok(report) if report.pairs.is_empty() && report.compared.dropped == 0 => return Ok(()),
+            Ok(report) if report.pairs.is_empty() && (report.compared.dropped == 0 || may_drop) => {
+                return Ok(());
+            }
             Ok(_) => "differences".to_owned(),
             Err(error) => an_error(error),
         };

@@ -36,6 +36,8 @@ struct SteadyLoad {
     /// True if transactions write the hot keys, and false if increments do.
     has_transactions: bool,
     is_near_capacity: bool,
+    /// The reads that hedges may add to a window, although they added none to the first.
+    tied_hedges: u64,
     members: Vec<String>,
     /// The coordinators of [`WINDOW`] requests, which then repeat. On a slow network, the order
     /// decides how often a request is resent. So windows can be compared only if they share it.
@@ -100,6 +102,7 @@ impl SeedRun<'_> {
             puts: 0,
             has_transactions,
             is_near_capacity,
+            tied_hedges: 0,
             members,
             coordinators,
             turn: 0,
@@ -125,6 +128,14 @@ impl SeedRun<'_> {
             let ms = pick(&mut load.rng, &LATENCIES_MS);
             // Two gets come in each round trip, so that every get overlaps with others.
             load.gap = Duration::from_millis(ms.max(1));
+            // If the replies arrive just as the hedge is due, the order of the events decides
+            // whether a get asks every replica once more. That order can stay either way.
+            let config = self.cluster.config();
+            let round_trip = Duration::from_millis(2 * ms);
+            let reply_times = round_trip..=round_trip + config.miss_cost;
+            if config.hedge.is_some_and(|hedge| reply_times.contains(&hedge)) {
+                load.tied_hedges = WINDOW * u64::from(config.replicas);
+            }
             if ms > 0 {
                 self.operate(NemesisOp::Fault(Fault::Latency(Latency::Constant { ms: ms as f64 })));
             }
@@ -200,7 +211,9 @@ impl SeedRun<'_> {
         loop {
             let waited = self.cluster.now().since(start);
             let window = self.measure(load)?;
-            let Some((found, expected)) = window.shortfall(usual) else { return Ok(window) };
+            let Some((found, expected)) = window.shortfall(usual, load.tied_hedges) else {
+                return Ok(window);
+            };
             // Only busy nodes have a backlog. Hints and sweeps take longer, but must let most
             // requests succeed meanwhile.
             let bound = if 2 * window.errors > WINDOW && !load.is_near_capacity {
@@ -324,7 +337,7 @@ impl SteadyLoad {
 
 impl Window {
     /// Returns what was found and what was expected, unless the window is as good as the promise.
-    fn shortfall(&self, usual: Option<&Window>) -> Option<(String, String)> {
+    fn shortfall(&self, usual: Option<&Window>, tied_hedges: u64) -> Option<(String, String)> {
         // A few answers may still be on their way.
         if self.errors > 0 || self.successes < WINDOW * 9 / 10 {
             return Some((
@@ -340,10 +353,11 @@ impl Window {
         }
 
         for (kind, count) in &self.requests {
-            let is_plain =
-                matches!(kind, MessageKind::Get | MessageKind::GetVersion | MessageKind::Put);
+            let is_read = matches!(kind, MessageKind::Get | MessageKind::GetVersion);
+            let is_plain = is_read || *kind == MessageKind::Put;
+            let hedges = if is_read { tied_hedges } else { 0 };
             let most = match usual {
-                Some(usual) => MARGIN * usual.requests.get(kind).unwrap_or(&0),
+                Some(usual) => MARGIN * usual.requests.get(kind).unwrap_or(&0) + hedges,
                 None if is_plain => u64::MAX,
                 None => 0,
             };

@@ -202,6 +202,26 @@ fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version
     floor.is_some_and(|floor| world.hosts.ids().any(|node| floor.time > world.now_at(*node)))
 }
 
+/// Returns true if `node` has purged `entry` in a repair that came before its expiry time, which
+/// has passed by now. After a clock has stepped back, replicas end a TTL at different times, and
+/// those that had not ended it keep the value until the next repair.
+fn has_expired_since_floor(world: &WorldView, node: NodeId, key: &Key, entry: &Entry) -> bool {
+    let Some(process) = world.hosts.process(node) else { return false };
+    let Some(floor) = process.replica().knows_deleted(key, entry.version) else { return false };
+    entry.expires.is_some_and(|expires| floor.time < expires && expires <= world.now)
+}
+
+/// Returns true if some replica keeps a value that [another has purged](has_expired_since_floor).
+pub(crate) fn has_value_to_drop(world: &WorldView) -> bool {
+    let mut stores = world.hosts.ids().filter_map(|node| world.hosts.store(*node));
+    stores.any(|store| {
+        all_entries(store).any(|(key, entry)| {
+            let mut replicas = world.topology.replicas(key.token()).as_slice().iter();
+            replicas.any(|other| has_expired_since_floor(world, *other, &key, &entry))
+        })
+    })
+}
+
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
 fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Violation> {
     all_entries(world.hosts.store(node)?).find_map(|(key, entry)| {
@@ -223,6 +243,7 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Vio
             {
                 false
             }
+            None if has_expired_since_floor(world, **other, &key, &entry) => false,
             // Only a repair with all nodes lets every replica drop what is deleted or has expired.
             None => entry.visible(world.now).is_some() || present.len() == world.hosts.ids().len(),
         };

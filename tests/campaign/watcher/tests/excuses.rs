@@ -5,7 +5,7 @@ use kvsim_sim::api::DiskCorruption;
 use kvsim_sim::check::rules::election::VoterPromises;
 
 use super::*;
-use crate::watcher::convergence::unfinished_work;
+use crate::watcher::convergence::{has_value_to_drop, unfinished_work};
 
 /// A replica that has missed a floor from the future keeps what the others have purged. A repair
 /// drops a value at once.
@@ -28,6 +28,32 @@ fn only_tombstones_wait_for_a_future_floor() {
     };
     assert!(is_converged(None));
     assert!(!is_converged(Some(b"value")));
+}
+
+/// One replica has ended a TTL early, by its own deadline, and a repair has purged the tombstone.
+/// The other keeps the value until a repair comes after its expiry time.
+#[test]
+fn value_that_expires_after_a_repair_waits_for_the_next() {
+    let is_converged = |expires_ms, floor_ms| {
+        let config = ClusterConfig { nodes: 2, vnodes: 4, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.advance(Duration::SECOND);
+
+        let world = cluster.world_view();
+        let epoch = world.topology.epoch();
+        let time = |ms| Time::after_start(Duration::from_millis(ms));
+        let [version, floor] =
+            [100, floor_ms].map(|ms| Version { time: time(ms), ..Version::ZERO });
+        let entry = Entry::new(Some(b"value"[..].into()), version, Some(time(expires_ms)));
+        world.hosts.store(A).unwrap().put(epoch, &Key::new("key").unwrap(), &entry).unwrap();
+        world.hosts.store(B).unwrap().raise_floor(epoch, &[TokenRange::ALL], floor).unwrap();
+        assert_eq!(has_value_to_drop(&world), unfinished_work(&cluster, &[]).is_none());
+        has_value_to_drop(&world)
+    };
+    assert!(is_converged(500, 200));
+    assert!(!is_converged(5_000, 200), "the value has not expired");
+    assert!(!is_converged(500, 50), "no floor covers it");
+    assert!(!is_converged(500, 700), "the repair has come after the expiry");
 }
 
 /// A former owner gets an old request to drop its copies, after a clear has deleted them on all
