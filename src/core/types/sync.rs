@@ -11,7 +11,10 @@
 //! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule;
 //! `tests/integration/embedded/process/main.rs` covers forks.
 
+mod parallel;
 pub mod process;
+
+pub use parallel::map_in_parallel;
 
 pub(crate) use std::sync::{Arc, OnceLock, PoisonError, TryLockError, Weak};
 
@@ -50,17 +53,6 @@ pub(crate) mod thread {
     pub(crate) fn park_timeout(_limit: std::time::Duration) {
         yield_now();
     }
-}
-
-/// Spawns a scoped thread. Returns `None` if the OS cannot create one.
-pub(crate) fn try_spawn<'scope, T: Send + 'scope>(
-    scope: &'scope thread::Scope<'scope, '_>,
-    work: impl FnOnce() -> T + Send + 'scope,
-) -> Option<thread::ScopedJoinHandle<'scope, T>> {
-    #[cfg(shuttle)]
-    return Some(scope.spawn(work));
-    #[cfg(not(shuttle))]
-    thread::Builder::new().spawn_scoped(scope, work).ok()
 }
 
 #[cfg(shuttle)]

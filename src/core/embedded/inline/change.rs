@@ -4,9 +4,7 @@
 //! A replica serves a request at once, but a [`CommitRound`] holds back each reply that depends on
 //! the replica's WAL, and each refusal. Committing the round releases them.
 
-use std::iter;
 use std::num::NonZero;
-use std::panic::resume_unwind;
 
 use super::InlineDriver;
 use super::commit_round::CommitRound;
@@ -15,7 +13,7 @@ use crate::protocol::message::{Refusal, Request};
 use crate::protocol::ring_change::{ChangeOutcome, ChangeStep, RingChange};
 use crate::ring::topology::Topology;
 use crate::types::NodeId;
-use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
+use crate::types::sync::{Arc, map_in_parallel, thread};
 
 /// The number of consecutive waits without a successful reply after which a change is stuck. Each
 /// wait skips to the next resend, so together they last twice the change's silence timeout.
@@ -117,28 +115,7 @@ impl InlineDriver {
         let now = self.clock.now();
         let deliver = |(to, id, request)| (to, id, round.stage(to, now, &request));
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = processors.min(self.max_threads).min(requests.len());
-        if threads < 2 {
-            return requests.into_iter().map(deliver).collect();
-        }
-
-        // The threads take requests from one queue until it is empty.
-        let queue = Mutex::new(requests);
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let work = || iter::from_fn(next).map(deliver).collect::<Vec<_>>();
-        thread::scope(|scope| {
-            let others: Vec<_> = (1..threads).filter_map(|_| try_spawn(scope, work)).collect();
-
-            // This thread does its share before it waits for the others.
-            let mut replies = work();
-            for other in others {
-                match other.join() {
-                    Ok(other_replies) => replies.extend(other_replies),
-                    Err(panic) => resume_unwind(panic),
-                }
-            }
-            replies
-        })
+        map_in_parallel(requests, processors.min(self.max_threads), deliver)
     }
 
     /// Makes every node persist `topology`, and refuse requests from older epochs from then on.
